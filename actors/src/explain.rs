@@ -1,5 +1,8 @@
 //! Replays the events of one entity through a private shard, and lists what happened to each event.
 //!
+//! Decoding an event for a view yields a *row*. A *measure* is a filter and an input value that a feature aggregates. A
+//! row has one bit per measure in `present` (the event contributes) and in `bad` (its value is invalid).
+//!
 //! Records are decoded for three views: the entity's view, a copy without any filter, and a copy with only the filters.
 //! Which of the three produce a row shows why an event was not aggregated. `lookups` adds the details for derived
 //! sources.
@@ -13,9 +16,7 @@
 //! with the measure           any                                     counted, unless invalid or a duplicate
 //! ```
 //!
-//! A *measure* is a filter and an input value that a feature aggregates. A row has one bit per measure in `present`
-//! (the event contributes) and in `bad` (its value is invalid). In a source with `row_key`, each record replaces the
-//! earlier one with its key.
+//! In a source with `row_key`, each record replaces the earlier one with its key, also in the listing.
 
 mod lookups;
 
@@ -209,19 +210,11 @@ impl EntityReplay {
     pub fn take(&mut self, decoder: &mut RecordDecoder) {
         let partition = decoder.partition();
         if let Some(chunk) = decoder.cut() {
-            let view = &self.plan.views[0];
-            // *Doubts* are the events that an approximate lookup may have assigned to the wrong entity.
-            let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
-            let doubts = counters.filter_map(|ids| ids.newest_event_in(&chunk.deltas));
-            self.doubtful_until = doubts.fold(self.doubtful_until, Timestamp::max);
+            self.note_doubts(&chunk.deltas);
 
             let lookups = decoder.take_lookups();
             let row_key = decoder.changed_row().map_or(&[][..], |row| &row.key);
-            // A new version of a row removes the old one from the listing.
-            if let Some(replaced) = self.listed_rows.remove(row_key) {
-                self.listing.events.remove(&replaced);
-                self.listing.count -= 1;
-            }
+            self.unlist_earlier_version(row_key);
 
             let entity_rows = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
             // The rows of one event are adjacent, and share their place in the log.
@@ -230,6 +223,24 @@ impl EntityReplay {
             }
         }
         self.advance(partition, LogCursor { next: decoder.position().next, max: decoder.position().max }, None);
+    }
+
+    /// Raises `doubtful_until` to the newest *doubt* of a chunk. A doubt is an event that an approximate lookup may
+    /// have assigned to the wrong entity. Such an event may have no row for this entity, so only the chunk's counters,
+    /// `deltas`, reveal it.
+    fn note_doubts(&mut self, deltas: &PartitionCounters) {
+        let view = &self.plan.views[0];
+        let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
+        let doubts = counters.filter_map(|ids| ids.newest_event_in(deltas));
+        self.doubtful_until = doubts.fold(self.doubtful_until, Timestamp::max);
+    }
+
+    /// Removes the listed record that a new record with this `row_key` replaces, if there is one.
+    fn unlist_earlier_version(&mut self, row_key: &[u8]) {
+        if let Some(replaced) = self.listed_rows.remove(row_key) {
+            self.listing.events.remove(&replaced);
+            self.listing.count -= 1;
+        }
     }
 
     /// Applies and lists one event. `rows` has at most one row for each of the three views.

@@ -288,6 +288,7 @@ pub fn check_count(columns: usize, entities: usize) -> Result<(), RequestValueEr
     }
 }
 
+/// Checks the names, lengths and sizes of the columns. Types are checked later, by the conversion for each view.
 fn check(
     plan: &Plan,
     views: &[usize],
@@ -319,19 +320,26 @@ fn check(
             return Err(RequestValueError::LengthMismatch { name: owned(), count: values.len(), entities });
         }
 
-        if is_list {
-            bytes += values.iter().map(lists::text_bytes).sum::<usize>();
-            continue;
-        }
-        for (row, value) in values.iter().enumerate() {
-            let (RawRequestValue::Text(text) | RawRequestValue::Number(text)) = value else { continue };
-            if text.len() > REQUEST_TEXT_BYTES_MAX {
-                return Err(RequestValueError::TooLong { name: owned(), row });
-            }
-            bytes += text.len();
-        }
+        bytes += if is_list {
+            values.iter().map(lists::text_bytes).sum::<usize>()
+        } else {
+            scalar_text_bytes(name, values)?
+        };
     }
     if bytes > REQUEST_BYTES_MAX { Err(RequestValueError::TooLarge(bytes)) } else { Ok(()) }
+}
+
+/// The total size of the texts and numbers in the column `name`. Fails if one of them is too long.
+fn scalar_text_bytes(name: &str, values: &[RawRequestValue<'_>]) -> Result<usize, RequestValueError> {
+    let mut bytes = 0;
+    for (row, value) in values.iter().enumerate() {
+        let (RawRequestValue::Text(text) | RawRequestValue::Number(text)) = value else { continue };
+        if text.len() > REQUEST_TEXT_BYTES_MAX {
+            return Err(RequestValueError::TooLong { name: name.to_owned(), row });
+        }
+        bytes += text.len();
+    }
+    Ok(bytes)
 }
 
 fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<TypedRequestColumns, RequestValueError> {

@@ -1,13 +1,13 @@
-//! Loads the files of a table: reads those that have changed, and records them in the *ledger*, the loader's stored
-//! list of files with their versions, row counts and warnings.
+//! Loads the files of a table. A load has three steps:
 //!
-//! A file's *version* is a hash of its metadata, and is `None` in the ledger if the file must be read again. A file's
-//! *obstacle* is the reason why it cannot be loaded, and its *place* is its index in the listing. A *dated* table takes
-//! the time of each row from a column, while an *undated* one mirrors the current content of its source. Rows with the
-//! same key and time are *tied*. A load *starts over* if the table has a new source, so that no old row is retained.
+//! 1. List the files, and compare their *versions* (hashes of their metadata) with the *ledger*, the loader's stored
+//!    list of files. A version of `None` in the ledger means that the file must be read again.
+//! 2. *Survey* the files: read and check those that have changed. A file that cannot be loaded gets an *obstacle*.
+//! 3. Append the changed rows to the table's log, in *segments*. Each segment ends with the loader's new state, the
+//!    *cursor*, which includes the ledger.
 //!
-//! A load appends its changes to the *table log* in *segments*. Each segment ends with a *cursor*, the loader's state,
-//! which has the ledger and the *position*: the versions of the files that are loaded.
+//! A *dated* table takes the time of each row from a column, while an *undated* one mirrors the current content of its
+//! source. A load *starts over* if the table has a new source, so that no old row is retained.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::TABLE_FILES_MAX;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::table_log::{LoadReport, LoadedFile, PathHash, SourcePosition, TableLedger};
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ports::{LoadError, LoaderPorts};
@@ -29,7 +29,7 @@ use crate::listing::{SourceFile, path_below};
 /// How long a file must be unchanged before it is loaded. Writers flush more often than this, and a longer time would
 /// delay `sync`.
 const QUIET: Span = Span::seconds(2);
-/// The limit on warnings about ties, which would otherwise hide the other warnings.
+/// The limit on warnings about *ties* (rows with the same key and time), which would otherwise hide the other warnings.
 pub(super) const TIE_WARNINGS_MAX: usize = 3;
 
 impl SourceFile {
@@ -121,7 +121,8 @@ impl TableLoader {
     ) -> Result<FileSurvey<P::Sort>, LoadError> {
         let listed_at = ports.now();
         let mut survey = FileSurvey::new(&self.plan, self.source, listed_at, ports.sort()?);
-        let mut read = Vec::new();
+        // A file's *place* is its index in the listing.
+        let mut places_read = Vec::new();
         for (place, file) in files.iter().enumerate() {
             let before = self.head.cursor.ledger.files.get(&PathHash::of(&file.name)).filter(|_| !self.starts_over());
             let version = file.version();
@@ -136,7 +137,7 @@ impl TableLoader {
                 ..SurveyedFile::default()
             });
             if reads_all || before.is_none_or(|before| before.version != Some(version)) {
-                read.push(place);
+                places_read.push(place);
                 match survey.read(place, |take| ports.read_file(file, take)) {
                     Err(damage @ LoadError::Refused(_)) => survey.files[place].obstacle = Some(damage),
                     other => other?,
@@ -146,14 +147,12 @@ impl TableLoader {
 
         let source = self.source_plan();
         let origin = &source.origin();
-        // A file that is still being written may look damaged, or complete (trace T9 in `docs/internals/protocols.md`).
-        // So wait until `QUIET` after the last change, and list the files again.
-        if let Some(last_change) = read.iter().map(|place| files[*place].modified).max() {
+        if let Some(last_change) = places_read.iter().map(|place| files[*place].modified).max() {
             // A modification time in the future must not prolong the wait.
-            let quiet_at = last_change.min(listed_at) + QUIET;
-            ports.pause((quiet_at - ports.now()).max(Span(0)))?;
-            let versions_after_pause = versions(&self.list(ports)?);
-            for place in read.into_iter().filter(|place| !versions_after_pause.contains(&files[*place].version())) {
+            let versions_after_pause = self.versions_when_quiet(ports, last_change.min(listed_at))?;
+            for place in
+                places_read.into_iter().filter(|place| !versions_after_pause.contains(&files[*place].version()))
+            {
                 let why = format!("{} is still being written", path_below(origin, &files[place].name));
                 survey.files[place].obstacle = Some(LoadError::Waiting(why));
             }
@@ -163,14 +162,31 @@ impl TableLoader {
             }
         }
 
-        // Whether the user can override a refusal, which is impossible under definitions that are not served yet.
-        let acceptance = match mode {
+        FileJudge { source, origin, acceptance: self.file_acceptance(mode) }.judge(&mut survey.files);
+        Ok(survey)
+    }
+
+    /// Waits until `QUIET` after `last_change`, and lists the files again. A new version then reveals a file that is
+    /// still being written. The content cannot reveal that, because it may look damaged or complete (trace T9 in
+    /// `docs/internals/protocols.md`).
+    fn versions_when_quiet(
+        &self,
+        ports: &impl LoaderPorts,
+        last_change: Timestamp,
+    ) -> Result<BTreeSet<u64>, LoadError> {
+        let quiet_at = last_change + QUIET;
+        ports.pause((quiet_at - ports.now()).max(Span(0)))?;
+        Ok(versions(&self.list(ports)?))
+    }
+
+    /// Whether the user can override a refusal. No override exists during `staging`, a load under definitions that are
+    /// not served yet.
+    fn file_acceptance(&self, mode: LoadMode) -> FileAcceptance {
+        match mode {
             LoadMode::Accept => FileAcceptance::Given,
             _ if self.staging.is_some() => FileAcceptance::Impossible,
             _ => FileAcceptance::Possible,
-        };
-        FileJudge { source, origin, acceptance }.judge(&mut survey.files);
-        Ok(survey)
+        }
     }
 
     /// The files of an undated table are one export, so one that is refused holds up all.
@@ -215,6 +231,7 @@ impl TableLoader {
     }
 }
 
+/// How far the source is loaded: the versions of the files without an obstacle.
 pub(super) fn position(files: &[SurveyedFile]) -> SourcePosition {
     SourcePosition::Files(files.iter().filter(|file| file.obstacle.is_none()).map(|file| file.version).collect())
 }

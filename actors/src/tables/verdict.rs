@@ -76,7 +76,8 @@ impl FileJudge<'_> {
             };
 
             for file in &mut files[first_with_column.unwrap_or(0)..] {
-                if lacks(file) && !is_blank(file) && (first_with_column.is_none() || file.facts.has_schema) {
+                let must_have_column = first_with_column.is_none() || file.facts.has_schema;
+                if must_have_column && lacks(file) && !is_blank(file) {
                     let why = format!("column `{column}` is missing, {why}");
                     match file.shape.as_ref().map(|shape| shape.found.after("; found: ")) {
                         Some(found) => self.refuse(file, QuotingMessage::new(&why, &found)),
@@ -139,7 +140,8 @@ impl FileJudge<'_> {
             return;
         };
 
-        // The refusal is attached to the first file with a rejected row. Files without any rows are not refused.
+        // The refusal is attached to the first file with a rejected row. Without any rows, `rejected == rows` holds
+        // too, but no such file exists, so nothing is refused.
         if let Some(file) = files.iter_mut().find(|file| file.facts.rejected > 0) {
             let first = file.first_problem.clone().unwrap_or_default().after("; the first: ");
             self.refuse(file, QuotingMessage::new(&why, &first));

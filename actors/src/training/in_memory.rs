@@ -44,6 +44,8 @@ impl TrainingHistory {
         mut queries: TrainingQueries,
         mut handler: impl QueryHandler,
     ) -> Result<(HistoryFacts, ReplayCounts), TrainingHistoryError> {
+        // A query's *clock* is the newest event time that it can see. The clocks follow from the *advances*, the
+        // records that have raised the maximum event time of their partition.
         let mut clocks = queries.clocks();
         for (partition, advances) in self.take_advances() {
             clocks.observe(partition, &advances);
@@ -52,7 +54,7 @@ impl TrainingHistory {
         queries.scope().check(&queries.plan, &facts)?;
         queries.resolve(clocks.finish(), &facts);
 
-        let replay = TrainingReplay::new(&queries, &rows, 1);
+        let replay = TrainingReplay::new(&queries, &rows, /* threads */ 1);
         let mut shard = replay.new_shard();
         let mut counts = ReplayCounts::default();
         for part in replay.parts() {

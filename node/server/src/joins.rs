@@ -71,6 +71,18 @@ struct JoinKeys {
     keys: Vec<Option<Arc<[u8]>>>,
 }
 
+/// A row of the request, and a key that a join reads for it.
+type RowAndKey = (usize, Arc<[u8]>);
+
+/// Numbers the distinct entities from 0, in the order in which the returned map iterates.
+fn number_distinct(entities: impl Iterator<Item = RowAndKey>) -> BTreeMap<RowAndKey, usize> {
+    let mut numbers: BTreeMap<RowAndKey, usize> = entities.map(|entity| (entity, 0)).collect();
+    for (index, number) in numbers.values_mut().enumerate() {
+        *number = index;
+    }
+    numbers
+}
+
 impl ReadConditions<'_> {
     /// Reads the `groups` of the first round, then the keyed joins, and evaluates the joined views. `sent` has an entry
     /// for each direct, keyed and joined view of `joined_read`, in that order.
@@ -87,8 +99,10 @@ impl ReadConditions<'_> {
             return Ok(answers);
         }
 
+        let sent_after_direct = &sent[joined_read.direct.len()..];
+        let (keyed_sent, joined_sent) = sent_after_direct.split_at(joined_read.keyed.len());
+
         // The second round makes one read for each view, even if several keyed joins read that view.
-        let (keyed_sent, joined_sent) = sent[joined_read.direct.len()..].split_at(joined_read.keyed.len());
         let keyed = joined_read.keyed.iter().zip(keyed_sent).map(|(selection, sent)| {
             let joins = self.keys_of_view(selection.view, joined_read, joined_sent, &answers);
             self.read_keyed(selection, sent, joins, &answers)
@@ -169,15 +183,11 @@ impl ReadConditions<'_> {
             (answers.groups[group].keys[row] == *key).then(|| answers.direct[group].at(row, column))
         };
 
-        // Collect each distinct (row, key) that the first round has not read. Then number them in sorted order, which
-        // is their order in the second read.
+        // Read the keys that the first round lacks. `second_round_index` tells where the answer for each will be.
         let keys = joins.iter().flat_map(|join| join.keys.iter().enumerate());
         let non_null = keys.filter_map(|(row, key)| Some((row, key.clone()?)));
         let missing = non_null.filter(|(row, key)| first_round_answer(*row, key).is_none());
-        let mut second_round_index: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
-        for (index, slot) in second_round_index.values_mut().enumerate() {
-            *slot = index;
-        }
+        let second_round_index = number_distinct(missing);
         // Each key is read with the request values of the row that it came from.
         let rows: Vec<usize> = second_round_index.keys().map(|(row, _)| *row).collect();
         let second_round = self

@@ -32,7 +32,8 @@ impl ChangeRights<'_> {
         if after.members().any(|(_, section)| section.entries().len() > VIEWS_MAX) {
             return Err(format!("define more than {VIEWS_MAX} objects of one kind, the limit"));
         }
-        // A proposal has an owner if it was sent with `--only`, and then replaces only that owner's objects.
+        // A proposal has an owner if it was sent with `--only`, and then replaces only that owner's objects. The caller
+        // needs a grant for that owner, or for at least one of the proposed objects.
         if let Some(owner) = proposed.owner().filter(|owner| !self.define.owners.contains(*owner))
             && !objects::all(&after).any(|object| object.is_covered(self.define))
         {
@@ -97,19 +98,26 @@ impl ChangeRights<'_> {
 
         for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
             self.check_sink_results(served, target, sink)?;
-            let source = &target.sources[sink.source].name;
-            // A sink that uses fields of events (`inputs`) needs the right to read its source, unless the sink already
-            // exists with the same record layout (`slots`).
-            let is_unchanged =
-                served.sink(&sink.name).is_some_and(|before| before.continues(sink) && before.slots == sink.slots);
-            let needs_source = !sink.inputs.is_empty() && !is_unchanged;
-            let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
-            let may_read_source = || covers(self.define) || self.read.is_none_or(covers);
-            if needs_source && !may_read_source() {
-                return Err(format!("read source `{source}`, whose fields sink `{}` uses", sink.name));
-            }
+            self.check_sink_source(served, target, sink)?;
         }
         Ok(())
+    }
+
+    /// Checks that the caller may read the source of a sink that uses fields of events (`inputs`). An existing sink
+    /// with the same record layout (`slots`) needs no such right.
+    fn check_sink_source(self, served: &Plan, target: &Plan, sink: &SinkPlan) -> Result<(), String> {
+        let source = &target.sources[sink.source].name;
+        let is_unchanged =
+            served.sink(&sink.name).is_some_and(|before| before.continues(sink) && before.slots == sink.slots);
+        if sink.inputs.is_empty() || is_unchanged {
+            return Ok(());
+        }
+
+        let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
+        if covers(self.define) || self.read.is_none_or(covers) {
+            return Ok(());
+        }
+        Err(format!("read source `{source}`, whose fields sink `{}` uses", sink.name))
     }
 
     /// Refuses to reuse a name under which another owner's data is stored. The rows of a table, the events of a derived

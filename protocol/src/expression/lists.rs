@@ -104,11 +104,15 @@ impl Expression {
     pub fn steps_max(&self) -> u64 {
         use ListFunction::{All, CountOf, Exists, Filter, Index, Indexes, Items, Length, Map, Split};
         let length = |list: &Self| u64::from(list.length_max().unwrap_or(0));
+
+        // A loop evaluates its list, and then its body for each item.
+        if let (Some(Filter | Map | Exists | All), [list, body]) = (self.list_function(), self.arguments()) {
+            let steps_per_item = body.steps_max().saturating_add(body.steps_as_body());
+            return list.steps_max().saturating_add(length(list).saturating_mul(steps_per_item));
+        }
+
+        // Any other expression costs its own steps plus those of its arguments.
         let direct_steps = match (self.list_function(), self.arguments()) {
-            (Some(Filter | Map | Exists | All), [list, body]) => {
-                let each = body.steps_max().saturating_add(body.steps_as_body());
-                return list.steps_max().saturating_add(length(list).saturating_mul(each));
-            }
             (Some(CountOf(max)), _) => max.into(),
             // Indexing and length are free, except on `Split`, whose parts are charged to the operation that uses them.
             (Some(Index | Length), [list, ..]) if list.list_function() != Some(Split) => 0,

@@ -51,7 +51,8 @@ impl PartitionHistory {
     /// Makes a derived partition use the parent's files for the offsets before `start`. One of the parent's files ends
     /// exactly at `start`.
     pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
-        // The partition's own files begin after `start`, so the parent's files would not connect to them.
+        // If the partition's own files begin only after `start`, the parent's files would not connect to them, and
+        // nothing is inherited.
         if self.extent.recorded.start.is_some_and(|recorded| recorded.from > start.next) {
             return;
         }
@@ -128,7 +129,7 @@ impl PartitionHistory {
         // The start of the oldest file collected so far.
         let mut collected_from: Option<HistoryLink> = None;
         while collected_from.is_none_or(|boundary| boundary.max >= skip_before) {
-            let previous = match older.next().await? {
+            let older_footer = match older.next().await? {
                 Some((_, Ok(footer))) => Some(footer),
                 Some((_, Err(PastError::Damaged(damaged)))) => {
                     newest.damaged.get_or_insert(damaged);
@@ -140,8 +141,8 @@ impl PartitionHistory {
 
             // Check for a gap between this file and the collected ones. Where either side is `None`, the recorded start
             // or end of the history takes its place.
-            let previous_end = previous.as_ref().map(|footer| &footer.to);
-            if let Some(missing) = self.extent.missing_between(&*self.store, previous_end, collected_from.as_ref()) {
+            let older_end = older_footer.as_ref().map(|footer| &footer.to);
+            if let Some(missing) = self.extent.missing_between(&*self.store, older_end, collected_from.as_ref()) {
                 newest.damaged = newest.damaged.or(missing.lost);
                 // A gap before the collected files ends the search. A gap after the newest file does not.
                 if collected_from.is_some() {
@@ -149,7 +150,7 @@ impl PartitionHistory {
                 }
             }
 
-            let Some(footer) = previous else { break };
+            let Some(footer) = older_footer else { break };
             newest.footers.push(footer);
             collected_from = Some(footer.from);
         }

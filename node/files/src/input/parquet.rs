@@ -25,36 +25,10 @@ pub struct ParquetTable<R: ChunkReader>(ParquetRecordBatchReaderBuilder<R>);
 impl<R: ChunkReader + 'static> ParquetTable<R> {
     pub fn open(content: R, types: ParquetTypes) -> anyhow::Result<Self> {
         let options = ArrowReaderOptions::new().with_skip_arrow_metadata(types == ParquetTypes::Plain);
-        let mut footer =
+        let footer =
             ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
-        let file_schema = Arc::clone(footer.schema());
-
-        let stated = footer.metadata().file_metadata().num_rows();
-        let counted =
-            footer.metadata().row_groups().iter().fold(0, |rows, group| group.num_rows().saturating_add(rows));
-        ensure!(
-            stated == counted,
-            "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
-        );
-
-        // Choose the Arrow types in which the columns are read. Only Parquet's own schema shows which columns have its
-        // legacy timestamp type, INT96. This schema lists the leaves of all nested fields in order, so `in_micros`
-        // takes one flag for each leaf that it visits.
-        let mut int96_flags = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
-        let has_int96 = int96_flags.clone().any(|is_int96| is_int96);
-        let fields: Vec<FieldRef> =
-            file_schema.fields().iter().map(|field| readable(&in_micros(field, &mut int96_flags), types)).collect();
-        let schema = Arc::new(Schema::new_with_metadata(fields, file_schema.metadata().clone()));
-        if schema != file_schema {
-            let options = ArrowReaderOptions::new().with_schema(schema);
-            match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
-                Ok(retyped) => footer = retyped,
-                // The only change was from strings to string views. These are an optimization, so the file is read with
-                // its own types.
-                Err(_) if types == ParquetTypes::Plain && !has_int96 => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        check_row_count(&footer)?;
+        let footer = with_readable_types(footer, types)?;
         Ok(Self(ParquetRecordBatchReaderBuilder::new_with_metadata(content, footer)))
     }
 
@@ -89,6 +63,40 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
                 TableBatch { columns, numbers: numbers.by_ref().take(rows).collect() }
             }))
         }))
+    }
+}
+
+fn check_row_count(footer: &ArrowReaderMetadata) -> anyhow::Result<()> {
+    let stated = footer.metadata().file_metadata().num_rows();
+    let counted = footer.metadata().row_groups().iter().fold(0, |rows, group| group.num_rows().saturating_add(rows));
+    ensure!(
+        stated == counted,
+        "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
+    );
+    Ok(())
+}
+
+/// Chooses the Arrow types in which the columns are read, by applying `in_micros` and then `readable` to each.
+fn with_readable_types(footer: ArrowReaderMetadata, types: ParquetTypes) -> anyhow::Result<ArrowReaderMetadata> {
+    let file_schema = Arc::clone(footer.schema());
+    // Only Parquet's own schema shows which columns have its legacy timestamp type, INT96. This schema lists the leaves
+    // of all nested fields in order, so `in_micros` takes one flag for each leaf that it visits.
+    let mut int96_flags = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
+    let has_int96 = int96_flags.clone().any(|is_int96| is_int96);
+    let fields: Vec<FieldRef> =
+        file_schema.fields().iter().map(|field| readable(&in_micros(field, &mut int96_flags), types)).collect();
+    let schema = Arc::new(Schema::new_with_metadata(fields, file_schema.metadata().clone()));
+    if schema == file_schema {
+        return Ok(footer);
+    }
+
+    let only_adds_string_views = types == ParquetTypes::Plain && !has_int96;
+    let options = ArrowReaderOptions::new().with_schema(schema);
+    match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
+        Ok(retyped) => Ok(retyped),
+        // String views are just an optimization, so the file can be read with its own types.
+        Err(_) if only_adds_string_views => Ok(footer),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -47,7 +47,8 @@ pub(super) struct ActorDependencies {
     pub(super) eviction_folder: Option<EvictionFolder>,
 }
 
-/// The shards of the initial start, and the read router built from them.
+/// Passes the shards' handles to the readers. The supervisor starts its children in order: each shard adds its handle,
+/// and the first reader then builds the read router from all of them.
 #[derive(Clone, Default)]
 struct InitialShards {
     handles: Arc<Mutex<Vec<ShardHandle>>>,
@@ -63,6 +64,8 @@ impl ActorDependencies {
         let initial = InitialShards::default();
         let mut children = Vec::new();
 
+        // The supervisor calls `start` again at each restart. So the closure owns its inputs, and clones them for each
+        // future.
         for (at, ranges) in self.context.assignment.split().into_iter().enumerate() {
             let dependencies = self.clone();
             let initial = initial.clone();

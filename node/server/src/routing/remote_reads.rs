@@ -94,7 +94,7 @@ pub(super) async fn send_request(
         })
     };
 
-    let replied = hedged(holders, remote_reads.unresponsive_nodes(), HEDGE_AFTER, send, |_| true);
+    let replied = hedged(holders, remote_reads.unresponsive_nodes(), HEDGE_AFTER, send, /* may_retry */ |_| true);
     let reply = tokio::time::timeout_at(deadline.into(), replied).await.ok().flatten();
     reply.ok_or(refusal.into_inner())
 }
@@ -190,6 +190,14 @@ fn message_bytes_per_row(plan: &Plan, read: &RoutedRead) -> usize {
     reply_bytes.max(request_bytes).max(1)
 }
 
+/// Suspends `read` after `SUSPEND_AFTER`. Never completes, so that a `select!` can run this timer beside an attempt
+/// without cancelling the attempt.
+async fn suspend_when_slow(read: &RoutedRead) -> Infallible {
+    tokio::time::sleep(SUSPEND_AFTER).await;
+    read.suspend();
+    std::future::pending().await
+}
+
 impl ReadRouter {
     /// Reads local and remote keys concurrently. Ranges may be moving, so a read that finds no replica is repeated
     /// when a heartbeat arrives or the replica table changes, until the deadline.
@@ -203,16 +211,10 @@ impl ReadRouter {
             // Subscribe before the attempt, so that no change during it is missed.
             let heartbeat = remote_reads.next_heartbeat();
             let replicas = self.replicas.view();
-            // This timer never completes, so that it suspends a slow attempt without cancelling it.
-            let suspend = async {
-                tokio::time::sleep(SUSPEND_AFTER).await;
-                read.suspend();
-                std::future::pending::<Infallible>().await
-            };
             let attempt = tokio::select! {
                 biased;
                 attempt = self.try_read_distributed(remote_reads, &replicas, read, consistency) => attempt,
-                never = suspend => match never {},
+                never = suspend_when_slow(read) => match never {},
             };
             match attempt {
                 Err(ReadError::NoReplica) => {}

@@ -118,8 +118,10 @@ impl Sinks for SinkService {
         self.require(&request, &request.get_ref().sink)?;
         let filter = checked(request)?;
         // The dead letters of a removed sink can still be listed, so only a name that never existed is refused.
-        if !self.0.plans.history().iter().any(|activation| activation.plan.sink(&filter.sink).is_some()) {
-            // Fails with the error for an unknown sink.
+        let has_ever_existed =
+            self.0.plans.history().iter().any(|activation| activation.plan.sink(&filter.sink).is_some());
+        if !has_ever_existed {
+            // The evaluator itself is not needed. Asking for it produces the usual error for an unknown sink.
             self.evaluator(&filter.sink)?;
         }
 

@@ -96,10 +96,12 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
         Some(new_plan) if !request.backfill => Some(differences(&served.plan, new_plan)),
         _ => None,
     };
-    let reply = match &local {
-        // Below this level, the node may not support a dry run without a backfill.
-        Some(local) if served.level < FormatLevel::FROM_NOW_DRY_RUNS => Ok(local.clone()),
-        _ => client::admin(address, Duration::ZERO).await?.apply(request).await.map(tonic::Response::into_inner),
+    // Below this level, a node may not support a dry run without a backfill. The local result then serves as the reply.
+    let may_lack_dry_runs = served.level < FormatLevel::FROM_NOW_DRY_RUNS;
+    let reply = if may_lack_dry_runs && let Some(local) = &local {
+        Ok(local.clone())
+    } else {
+        client::admin(address, Duration::ZERO).await?.apply(request).await.map(tonic::Response::into_inner)
     };
 
     let planned = match (reply.map_err(ClassifiedError::from), local) {

@@ -1,19 +1,17 @@
-//! The steps of a distributed training set that work on a part of the spine: `begin`, `keys`, `queries` and `table`.
+//! The steps of a distributed training set that work on a part of the *spine*, the table of requested keys and times.
 //!
-//! Tasks keep no state, so each step reads its spine rows again and receives the results of the earlier rounds. A
-//! result is matched to its row by a hash of the query.
-//!
-//! The spine is the table of requested keys and times. A second round is needed for joins whose keys are results of the
-//! first. Messages are addressed by step name and task number.
-//!
-//! A *query* asks for one view of one key at one time. The `read` of a query is the number of the requested view or
-//! join. Each round runs these steps:
+//! Each spine row causes *queries*. A query asks for one view of one key at one time, and its `read` is the number of
+//! the requested view or join. Queries are answered in *rounds*: a second round is needed for joins whose keys are
+//! results of the first. `begin` counts the rounds, and each round then runs these steps:
 //!
 //! 1. `keys` (`send_keys`) names the needed entities to the single task of `plan`.
 //! 2. Other steps decode the events, in *groups* of files, and distribute them to *buckets* by key.
 //! 3. `queries` (`send_queries`) sends each query to the `replay` task of its bucket, which computes the result.
 //!
 //! After the last round, `table` (`write_table`) writes the spine rows with their results.
+//!
+//! Tasks keep no state, so each step reads its spine rows again and receives the results of the earlier rounds. A
+//! result is matched to its row by a hash of the query. Messages are addressed by step name and task number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

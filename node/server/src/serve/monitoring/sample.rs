@@ -1,8 +1,10 @@
 //! Samples metrics at scrape time from the same data as `featuregrid status`, so that the two agree.
 //!
-//! An array of metrics has one entry per label value, in the order given in `telemetry::names`, and is zipped with
-//! values in that order. `raise` advances a counter to a total that is maintained elsewhere, and `of` selects the
-//! counter with the given label values.
+//! A metric with a fixed set of label values is an array with one entry for each value, in the order of its help text
+//! in `telemetry::names`. For example, `store_bytes` has a counter for `read` and one for `written`, and so is zipped
+//! with `[bytes_read, bytes_written]`. For other metrics, `of` selects the counter with the given label values.
+//!
+//! The status has totals, not increments. `raise` advances a counter to such a total.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -86,7 +88,8 @@ impl SampledMetrics {
         self.set_views(state, &plan, &positions);
         self.set_ingest(node, state, &plan);
         self.set_reads_and_memory(node, state);
-        self.set_members_and_ownership(node, state);
+        self.set_members(node, state);
+        self.set_ownership(node, state);
         self.set_store_and_snapshots(node, state);
         self.set_staleness(node, &plan, &positions);
 
@@ -162,8 +165,7 @@ impl SampledMetrics {
         }
     }
 
-    fn set_members_and_ownership(&self, node: &Node, state: &NodeStatus) {
-        let owned = node.ownership.owned().all();
+    fn set_members(&self, node: &Node, state: &NodeStatus) {
         let states: Vec<&str> = match &node.cluster_members {
             Some(cluster_members) => cluster_members.all().iter().map(ClusterMember::state).collect(),
             // A single node counts as one member in the state `alive`.
@@ -177,9 +179,13 @@ impl SampledMetrics {
         for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed_by_peers, fed_by_peers]) {
             gauge.set(partitions as u64);
         }
+    }
+
+    fn set_ownership(&self, node: &Node, state: &NodeStatus) {
+        let owned = node.ownership.owned().all();
         let count_replicas =
             |is_counted: fn(ReplicaState) -> bool| node.router.replicas().view().ranges_where(is_counted).len();
-        // Serving or draining.
+        // The states are ordered by lifecycle, so this counts the replicas that are serving or draining.
         let held = count_replicas(|replica| replica >= ReplicaState::Serving);
         let starting = count_replicas(|replica| matches!(replica, ReplicaState::Restoring | ReplicaState::CatchingUp));
         for (gauge, ranges) in self.ranges.iter().zip([owned.len(), held, starting]) {

@@ -137,7 +137,8 @@ pub struct RecordFingerprint {
     pub checksum: u64,
 }
 
-/// Ignores the timestamp where possible, because Redpanda's compaction may shift the timestamps of retained records.
+/// Two fingerprints of format level 4 are compared without the timestamp, because Redpanda's compaction may shift the
+/// timestamps of retained records. Fingerprints of the levels 3 and 4 are never equal; `matches` compares those.
 impl PartialEq for RecordFingerprint {
     fn eq(&self, other: &Self) -> bool {
         let has_same_checksum = match (self.content_hash(), other.content_hash()) {
@@ -185,6 +186,7 @@ impl RecordFingerprint {
     /// ```
     #[must_use]
     pub fn matches(self, other: Self) -> bool {
+        // Either side may be the one of level 4, so each is converted in turn.
         self == other || self.strict() == other || self == other.strict()
     }
 

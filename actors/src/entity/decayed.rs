@@ -20,7 +20,8 @@ use crate::aggregate::decay::{self, DecayedColumn};
 use crate::window::{WindowPass, WindowResults};
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Stores the totals of all columns with this `half_life`, evaluated at `at`, in `out.decayed`.
+    /// Stores the totals of all columns with this `half_life`, evaluated at `at`, in `out.decayed`. `group` is the
+    /// index of the page's window group that has this half-life.
     pub(super) fn read_decayed(
         &self,
         group: usize,
@@ -76,20 +77,35 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
         add_tiles(past_tiles.end..self.tiles_before(at), &mut totals);
 
-        // Add the raw rows before `at`, one period at a time, newest first.
+        self.add_decayed_raw_rows(window_start..at, half_life, cells, |start, cells| {
+            end_period(start, cells, &mut totals);
+        });
+        out.decayed = totals;
+    }
+
+    /// Sums the raw rows within `window` into `cells`, one period at a time, newest first. After each period,
+    /// `end_period` receives the period's start and its cells, and must clear the cells.
+    #[inline]
+    fn add_decayed_raw_rows(
+        &self,
+        window: Range<Timestamp>,
+        half_life: Span,
+        cells: &mut [u64],
+        mut end_period: impl FnMut(Timestamp, &mut [u64]),
+    ) {
+        let form = self.form();
         let rows = self.raw_rows();
-        let too_new_count = rows.iter().take_while(|row| row.ts() >= at).count();
+        let too_new_count = rows.iter().take_while(|row| row.ts() >= window.end).count();
         let (_, mut remaining) = rows.split_at(too_new_count);
         while let Some(newest) = remaining.iter().next()
-            && newest.ts() >= window_start
+            && newest.ts() >= window.start
         {
             let start = newest.ts().floor(half_life);
             let period_len = remaining.iter().take_while(|row| row.ts() >= start).count();
             let (period_rows, older) = remaining.split_at(period_len);
             period_rows.add_to(form, cells);
-            end_period(start, cells, &mut totals);
+            end_period(start, cells);
             remaining = older;
         }
-        out.decayed = totals;
     }
 }

@@ -48,9 +48,12 @@ pub(super) struct EvaluatedUpTo {
     pub(super) unreached: Option<Box<UnreachedPosition>>,
 }
 
-/// A sink position that is ahead of its range's state, as after a restart. The range is evaluated only when its state
-/// has reached that position in all partitions. So the frames before the position must not wait for the range, or the
-/// two would deadlock (trace S20 in docs/internals/protocols.md).
+/// A sink position that is ahead of its range's state.
+///
+/// For example, a restart restores a range at offset 100, while the sink has already evaluated it up to offset 150. The
+/// sink continues only when the state has reached its position in all partitions. If the frames from 100 to 150 waited
+/// for the sink, neither would ever advance (trace S20 in docs/internals/protocols.md). So these frames wait only for
+/// the sink's other ranges.
 #[derive(Clone, Debug)]
 pub(super) struct UnreachedPosition {
     /// The earliest position that has held frames before it.
@@ -268,10 +271,11 @@ impl HeldFrames {
     /// Takes the first frame that `may_follow` allows and that shares no range with an earlier frame. The separate
     /// replay of a new replica, which no sink reads yet, uses this instead of [`Self::pop`].
     pub fn pop_following(&mut self, feed: &SinkFeed) -> Option<(Frame, Arc<RangeSet>)> {
-        let at = self.0.iter().enumerate().position(|(at, (frame, ranges))| {
-            let overlaps = |(_, earlier): &(Frame, Arc<RangeSet>)| ranges.iter().any(|range| earlier.overlaps(range));
-            feed.may_follow(frame) && !self.0.range(..at).any(overlaps)
-        })?;
+        let overlaps_earlier = |at: usize, ranges: &RangeSet| {
+            self.0.range(..at).any(|(_, earlier)| ranges.iter().any(|range| earlier.overlaps(range)))
+        };
+        let mut frames = self.0.iter().enumerate();
+        let at = frames.position(|(at, (frame, ranges))| feed.may_follow(frame) && !overlaps_earlier(at, ranges))?;
         self.0.remove(at)
     }
 

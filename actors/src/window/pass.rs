@@ -1,4 +1,5 @@
-//! Evaluates all windows of a group in one pass over rows and tiles, from newest to oldest.
+//! Evaluates a *group* of windows, whose edges are all computed from the same time, in one pass over an entity's events
+//! from newest to oldest.
 //!
 //! A *tile* is the aggregate of a time slice. A *page* contains one entity's raw rows and tiles, in the layout that a
 //! `LadderShape` describes. A *cell* has the fixed-size aggregates of one column, such as count and sum. A *collection*
@@ -74,6 +75,41 @@ impl Default for WindowResults {
 }
 
 impl WindowResults {
+    /// Computes the tail edge of each window from `self.from`, and sorts the edges newest first.
+    ///
+    /// The tail edge of an *exact* window may lie within a hop, whose rows are then read individually. If that hop
+    /// `is_crowded` with too many rows, the edge is rounded down to the start of the hop.
+    #[inline(always)]
+    fn set_edges(&mut self, group: &WindowGroup, is_crowded: impl Fn(&Range<Timestamp>) -> bool) {
+        let from = self.from;
+        self.edges.clear();
+        self.rounded.clear();
+        self.edges.reserve(group.windows.len());
+        for (index, window) in group.windows.iter().enumerate() {
+            let crowded_hop = window.edge_hop(from).filter(&is_crowded);
+            self.rounded.push(crowded_hop.is_some());
+            let edge = match crowded_hop {
+                Some(hop) => hop.start,
+                None => window.edge(from),
+            };
+            let edge = if mutations::enabled(Mutation::TailOffByOne) { edge + window.hop() } else { edge };
+            self.edges.push((edge, index));
+        }
+        self.edges.sort_unstable_by(|a, b| b.cmp(a));
+    }
+
+    /// Makes an empty slot for each window, one for the lifetime, and one for the running state.
+    #[inline(always)]
+    fn reset_slots(&mut self, shape: &LadderShape) {
+        let slots = self.edges.len() + 2;
+        self.words.clear();
+        self.words.resize(self.stride * slots, 0);
+        self.collections.clear();
+        if !shape.collection_specs.is_empty() {
+            self.collections.resize_with(slots, || shape.empty_collections());
+        }
+    }
+
     /// The row count of a window; `None` selects the lifetime.
     pub(crate) fn rows(&self, shape: &LadderShape, window: Option<usize>) -> u64 {
         let at = window.unwrap_or(self.edges.len()) * self.stride;
@@ -192,32 +228,9 @@ impl<'a> WindowPass<'a> {
         out.form = form;
         out.from = from;
         out.is_truncated = false;
-        out.edges.clear();
-        out.rounded.clear();
         out.decayed.clear();
-
-        out.edges.reserve(group.windows.len());
-        for (index, window) in group.windows.iter().enumerate() {
-            // The tail edge of an *exact* window may lie within a hop, whose rows are then read individually. If that
-            // hop has too many rows, the edge is rounded down to the start of the hop.
-            let crowded_hop = window.edge_hop(from).filter(&is_crowded);
-            out.rounded.push(crowded_hop.is_some());
-            let edge = match crowded_hop {
-                Some(hop) => hop.start,
-                None => window.edge(from),
-            };
-            let edge = if mutations::enabled(Mutation::TailOffByOne) { edge + window.hop() } else { edge };
-            out.edges.push((edge, index));
-        }
-        out.edges.sort_unstable_by(|a, b| b.cmp(a));
-
-        // There is a slot for each window, one for the lifetime, and one for the running state.
-        out.words.clear();
-        out.words.resize(out.stride * (out.edges.len() + 2), 0);
-        out.collections.clear();
-        if !shape.collection_specs.is_empty() {
-            out.collections.resize_with(out.edges.len() + 2, || shape.empty_collections());
-        }
+        out.set_edges(group, is_crowded);
+        out.reset_slots(shape);
 
         out.end = group.end(from);
         let head = exclusive_end(out.end);

@@ -43,8 +43,10 @@ impl SessionExtent {
     /// Finds the session open at `at` or, if `wants_closed`, the last closed one. `piece` returns each of `count`
     /// pieces, oldest first.
     ///
-    /// `unbroken` is a cache: its pieces are known to have no gap and to lie within the lookback limit, so the search
-    /// skips them. On return it holds the longest such run that the search has passed.
+    /// `unbroken` is a cache that saves scanning a long session at every read. The pieces at these indexes are known to
+    /// belong to one session, and to lie within the lookback limit. For example, with `3..900`, a search that comes
+    /// back to piece 899 jumps straight to piece 3. On return, `unbroken` is the longest session that the search has
+    /// passed.
     pub(crate) fn find(
         session: SessionWindow,
         wants_closed: bool,
@@ -71,6 +73,7 @@ impl SessionExtent {
             let mut oldest = newest;
             let session_end = cursor;
             cursor -= 1;
+            // Extend the session backward, until a pause is longer than the gap.
             while let Some(older) = piece_before(cursor)
                 && oldest.first - older.last <= session.gap
             {

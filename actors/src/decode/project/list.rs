@@ -31,17 +31,22 @@ pub(super) fn read(
     }
 
     let field = &event.source.fields[slot];
-    let mut convert = |item: DecodedField<'_>| match (&item, list_type.item.domain()) {
-        _ if !field.rules.nulls.is_empty() && item.is_listed_as_null(field) => Some(Value::Null),
-        (DecodedField::Text(text) | DecodedField::Number(text), _) if text.len() > TABLE_TEXT_BYTES_MAX => None,
-        (DecodedField::Text(text), _) if list_type.item == ValueType::Text => Some(Value::Text((**text).into())),
-        // Only numeric types have a domain. A decimal is stored without its point: 1.50 at scale 2 is 150.
-        (_, Some(domain)) if let ParsedNumber::Unscaled(unscaled) = item.number(domain) => {
-            rounding.count(slot, unscaled.into(), || item.digits_beyond(domain.scale()));
-            Some(Value::Int(unscaled.into()))
+    // Returns `None` for an invalid item.
+    let mut convert = |item: DecodedField<'_>| {
+        if !field.rules.nulls.is_empty() && item.is_listed_as_null(field) {
+            return Some(Value::Null);
         }
-        _ => {
-            by_rules(&item, list_type.item, &field.rules, event.source.level).map(|cell| cell.to_value(list_type.item))
+        match (&item, list_type.item.domain()) {
+            (DecodedField::Text(text) | DecodedField::Number(text), _) if text.len() > TABLE_TEXT_BYTES_MAX => None,
+            (DecodedField::Text(text), _) if list_type.item == ValueType::Text => Some(Value::Text((**text).into())),
+            // Only numeric types have a domain. A decimal is stored without its point: 1.50 at scale 2 is 150.
+            (_, Some(domain)) if let ParsedNumber::Unscaled(unscaled) = item.number(domain) => {
+                rounding.count(slot, unscaled.into(), || item.digits_beyond(domain.scale()));
+                Some(Value::Int(unscaled.into()))
+            }
+            // Every other item is converted by the field's rules.
+            _ => by_rules(&item, list_type.item, &field.rules, event.source.level)
+                .map(|cell| cell.to_value(list_type.item)),
         }
     };
 

@@ -1,10 +1,13 @@
-//! Detects two misconfigurations of a starting node: an empty store while its seeds already form a cluster, which would
-//! create a second cluster; and a store that is in use by nodes that it cannot reach. Each running process holds a
-//! lease object in the store, from which `leases` finds those nodes.
+//! Detects two misconfigurations of a starting node:
 //!
-//! *Seeds* are the configured addresses of other nodes. An *incarnation* is one run of a node's process. An *obstacle*
-//! is a reason for waiting that is shown in the node's status. `leases.candidates` are the lease holders that may be
-//! running, and `leases.confirm` tests whether one of them is.
+//! - The node's store is empty, while its *seeds* (the configured addresses of other nodes) already form a cluster.
+//!   Starting would create a second cluster.
+//! - The store is in use by nodes that this node cannot reach.
+//!
+//! Either is reported as an *obstacle*, a reason for waiting that the node's status shows.
+//!
+//! The users of a store are found by their leases. Each run of a node's process, an *incarnation*, holds one lease
+//! object. A lease can outlive its process, so its holder is only a *candidate* until `confirm` has probed it.
 
 mod leases;
 
@@ -135,6 +138,7 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
         let unknown: BTreeSet<Incarnation> =
             leases.candidates().difference(&silent).copied().filter(is_unknown).collect();
 
+        // Gossip needs time to discover a node, so probe only the holders that were unknown in the previous round too.
         let still_unknown = || unknown.intersection(&previously_unknown).copied();
         let probes = join_all(still_unknown().map(|holder| leases.confirm(&*store, holder))).await;
         let mut names = Vec::new();

@@ -180,32 +180,39 @@ impl ReferenceBuilder<'_> {
         let mut columns: Vec<FeatureColumns> = Vec::new();
         for row in rows {
             let (line, text) = row?;
-            let mut add = || -> anyhow::Result<()> {
-                // The file may begin with a byte order mark.
-                let mut members = input::members(text.trim_start_matches('\u{feff}'))?;
-                if let Some(values) = members.get("features") {
-                    let statuses = members.get("status").map(|json| input::members(json.get())).transpose()?;
-                    members = input::members(values.get())?;
-                    members.extend(
-                        statuses.into_iter().flatten().map(|(name, status)| (format!("{name}__status"), status)),
-                    );
-                }
+            self.add_json_row(&text, &mut known_names, &mut columns)
+                .with_context(|| RowLocation::Line(path, line).to_string())?;
+        }
+        Ok(())
+    }
 
-                let (names, cells): (Vec<_>, Vec<_>) =
-                    members.into_iter().map(|(name, json)| (name, TableCell::of_json(json.get()))).unzip();
-                if names != known_names {
-                    columns = self.columns(&names)?;
-                    known_names = names;
-                }
+    /// Adds one JSON row. `columns` were matched to `known_names`, and both are replaced if this row has other names.
+    fn add_json_row(
+        &mut self,
+        text: &str,
+        known_names: &mut Vec<String>,
+        columns: &mut Vec<FeatureColumns>,
+    ) -> anyhow::Result<()> {
+        // The file may begin with a byte order mark.
+        let mut members = input::members(text.trim_start_matches('\u{feff}'))?;
+        // Flatten `{"features": {"a": 1}, "status": {"a": "PRESENT"}}` to the members `a` and `a__status`.
+        if let Some(values) = members.get("features") {
+            let statuses = members.get("status").map(|json| input::members(json.get())).transpose()?;
+            members = input::members(values.get())?;
+            members.extend(statuses.into_iter().flatten().map(|(name, status)| (format!("{name}__status"), status)));
+        }
 
-                self.rows += 1;
-                for column in &columns {
-                    let status = column.status.map(|index| cells[index].clone());
-                    self.features[column.feature].add(cells[column.value].clone(), status)?;
-                }
-                Ok(())
-            };
-            add().with_context(|| RowLocation::Line(path, line).to_string())?;
+        let (names, cells): (Vec<_>, Vec<_>) =
+            members.into_iter().map(|(name, json)| (name, TableCell::of_json(json.get()))).unzip();
+        if names != *known_names {
+            *columns = self.columns(&names)?;
+            *known_names = names;
+        }
+
+        self.rows += 1;
+        for column in &*columns {
+            let status = column.status.map(|index| cells[index].clone());
+            self.features[column.feature].add(cells[column.value].clone(), status)?;
         }
         Ok(())
     }
@@ -257,6 +264,7 @@ impl KnownFeature<'_> {
         let text = value.into_text();
         let number = match self.measure {
             ProfileMeasure::Text => return Some(MeasuredValue::of_text(&text)),
+            // A blank cell is a value only for a text feature.
             _ if text.trim().is_empty() => return Some(MeasuredValue::MISSING),
             _ if self.is_vector => {
                 return Some(MeasuredValue::of_vector(&serde_json::from_str::<Vec<f32>>(&text).ok()?));

@@ -160,26 +160,29 @@ impl RemoteReply {
         views: usize,
         mut charge: AnswerCharge,
     ) -> Result<(), ReadError> {
-        match self {
-            Self::Readings(table) | Self::Packed(PackedAnswers(table))
-                if table.row_count() == entities.len() * views =>
-            {
-                let is_charged = charge.raise_to(table.bytes());
-                if !is_charged {
-                    return Err(ReadError::Overloaded);
-                }
-                // The table is ordered by entity and then by view.
-                let placed_rows = (0..entities.len() * views).map(|row| {
-                    let entity = entities[row / views];
-                    let view = row % views;
-                    ((entity, view), row)
-                });
-                answers.add(table, charge, placed_rows);
-                Ok(())
-            }
-            Self::Refused(why) => Err(why),
-            _ => Err(ReadError::NoReplica),
+        // A reply of the wrong kind or size is treated as if no replica had answered.
+        let table = match self {
+            Self::Readings(table) | Self::Packed(PackedAnswers(table)) => table,
+            Self::Refused(why) => return Err(why),
+            _ => return Err(ReadError::NoReplica),
+        };
+        let row_count = entities.len() * views;
+        if table.row_count() != row_count {
+            return Err(ReadError::NoReplica);
         }
+        let is_charged = charge.raise_to(table.bytes());
+        if !is_charged {
+            return Err(ReadError::Overloaded);
+        }
+
+        // The table is ordered by entity and then by view.
+        let placed_rows = (0..row_count).map(|row| {
+            let entity = entities[row / views];
+            let view = row % views;
+            ((entity, view), row)
+        });
+        answers.add(table, charge, placed_rows);
+        Ok(())
     }
 }
 

@@ -99,8 +99,8 @@ pub(super) fn resolve(
     for (feature, resolved) in features {
         let ResolvedFeature { operator, measure, fields: sequence_fields, default } = resolved?;
         let measure_index = measures.index_or_add(with_id(measure));
-        let exceeds_limit = measure_index == limits::MEASURES_PER_VIEW_MAX;
-        if exceeds_limit {
+        let is_first_excess_measure = measure_index == limits::MEASURES_PER_VIEW_MAX;
+        if is_first_excess_measure {
             let message = format!(
                 "a view can have at most {} different pairs of field and `where`, the view itself included; move features to another view",
                 limits::MEASURES_PER_VIEW_MAX
@@ -119,12 +119,8 @@ pub(super) fn resolve(
         }
     }
 
-    // A measure that uses lookups gets a companion measure, which counts the rows with inexact lookups.
     let shared: Vec<FieldSlot> = keys.iter().flat_map(|(_, key)| key.slots()).chain(slots_of(&filter)).collect();
-    for at in 0..measures.list.len() {
-        let marked = marked_rows(&measures.list[at], &shared, fields);
-        measures.list[at].marks = marked.map(|marked| measures.index_or_add(with_id(marked)));
-    }
+    measures.add_companions(|measure| marked_rows(measure, &shared, fields).map(with_id));
     if measures.list.len() > limits::MEASURES_PER_VIEW_MAX {
         let limit = format!("more than {} pairs of field and `where`", limits::MEASURES_PER_VIEW_MAX);
         let advice = "each set of lookups that a feature uses counts as one; move features to another view";
@@ -222,6 +218,16 @@ struct MeasureSet {
 }
 
 impl MeasureSet {
+    /// Adds a *companion* for each measure that uses lookups, and stores its index in `marks`. The companion is another
+    /// measure, which counts the rows with inexact lookups. Appended companions get none of their own.
+    fn add_companions(&mut self, companion_of: impl Fn(&Measure) -> Option<Measure>) {
+        let original_count = self.list.len();
+        for at in 0..original_count {
+            let companion_index = companion_of(&self.list[at]).map(|companion| self.index_or_add(companion));
+            self.list[at].marks = companion_index;
+        }
+    }
+
     /// Returns the index of `measure`, and adds it if it is new.
     fn index_or_add(&mut self, measure: Measure) -> usize {
         let next = self.list.len();

@@ -74,17 +74,7 @@ pub(super) struct WindowOptions {
 pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> WindowShift {
     let current = section.text("exclude_current", errors);
     let offset = section.text("offset", errors);
-    let mut excludes_current = false;
-    if let Some(word) = &current {
-        match truth(word, errors) {
-            Some(value) => excludes_current = value,
-            None => {
-                let message =
-                    format!("{}: {} is not true or false", section.label("exclude_current"), quoted(&word.value));
-                errors.add(word.at, message);
-            }
-        }
-    }
+    let excludes_current = current.is_some_and(|word| parse_exclude_current(&word, section, errors));
 
     let Some(word) = offset else { return if excludes_current { WindowShift::Current } else { WindowShift::Nothing } };
     let what = section.label("offset");
@@ -97,11 +87,20 @@ pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> W
     nonzero_duration(&word, "an offset", "1d", &what, errors).map_or(WindowShift::Nothing, WindowShift::Back)
 }
 
+/// Reports an invalid word, which then counts as false.
+fn parse_exclude_current(word: &LocatedText, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> bool {
+    truth(word, errors).unwrap_or_else(|| {
+        let message = format!("{}: {} is not true or false", section.label("exclude_current"), quoted(&word.value));
+        errors.add(word.at, message);
+        false
+    })
+}
+
 /// The error message if the window cannot have an offset.
 ///
-/// An offset moves the end of a window into the past, so the events after that end must be left out. Only rolling and
-/// complete windows support that. A lifetime window, for example, has merged its old tiles into one total, from which
-/// nothing can be left out.
+/// An offset moves the end of a window into the past, so the events after that end must be left out. Only rolling
+/// windows and complete ones, such as `tumbling 5m last`, support that. A lifetime window, for example, has merged its
+/// old tiles into one total, from which nothing can be left out.
 fn offset_error(window: Window) -> Option<&'static str> {
     match window {
         Window::Lifetime => {

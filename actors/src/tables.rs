@@ -95,7 +95,8 @@ pub struct TableLoader {
     staging: Option<TableStaging>,
     /// The head of the last segment, updated with the source position that has been reached since.
     head: SegmentHead,
-    /// Where to resume following the topic after the pending comparison. `Unknown` if records may have been missed.
+    /// The position that was discarded to force a comparison. After the comparison, the loader resumes following the
+    /// topic there. `Unknown` if there is none, or if records may have been missed.
     followed: SourcePosition,
     /// Whether this loader has been at the end of the source.
     is_running: bool,
@@ -117,22 +118,22 @@ impl TableLoader {
         let rules = rules_hash(source, table);
 
         let cursor = &mut head.cursor;
-        let mut followed = SourcePosition::Unknown;
-        let previous_rules = std::mem::replace(&mut cursor.rules, rules);
-        // The stored position is also void if a new staged load begins, or if the last one was cancelled or has
-        // rejected rows.
+        // The stored position is valid only under the same definitions, and if no staged load has invalidated it.
+        // Discarding the position makes the next load a comparison.
+        let has_same_rules = cursor.rules == rules;
+        cursor.rules = rules;
         let can_continue = staging::continues(&cursor.ledger, &plan, staging);
-        if previous_rules != rules || !can_continue {
-            // Resetting the position makes the next load compare the whole source with the table.
-            followed = std::mem::take(&mut cursor.position);
-        }
-        // `expired_until` records that a dated table has skipped rows that were already expired. The record is cleared
-        // only if the table is now undated. Other changes of the rules preserve it, because the files of those rows may
-        // be gone, so no comparison would find them again.
+        let followed =
+            if has_same_rules && can_continue { SourcePosition::Unknown } else { std::mem::take(&mut cursor.position) };
+
+        // `expired_until` records that a dated table has skipped expired rows. The files of those rows may be gone, so
+        // a comparison cannot restore them. The record therefore stays for as long as the table is dated.
         if table_of(source).dated.is_none() {
             cursor.expired_until = None;
         }
-        if table.is_row_view() && staging.is_some() && !can_continue {
+
+        let begins_staged_load = staging.is_some() && !can_continue;
+        if table.is_row_view() && begins_staged_load {
             // A source with `row_key`, whose rows are in a hidden row view, is being added. The log lacks the versions
             // from the time in which the source was not declared, so this counts as a first load.
             cursor.first_load = None;
@@ -231,6 +232,7 @@ impl TableLoader {
 /// A hash of the definitions under which a stored position is valid. Lower format levels hash only the topic or path.
 fn rules_hash(source: &SourcePlan, table: &ViewPlan) -> u64 {
     let text = if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
+    // A table has a single measure, whose id hashes all settings that the stored rows depend on.
     let stored_rows_id = table.measures[0].id;
     xxh3_64_with_seed(text.as_bytes(), stored_rows_id.0)
 }

@@ -1,5 +1,6 @@
-//! The Rust client. It sends each read to the node that owns most of its keys, fails over if that node is unavailable,
-//! and sends a hedged request if it is slow.
+//! The Rust client. Each read goes to the node that owns most of its keys. If that node is unavailable, the client
+//! *fails over* to another. If the node is slow, the client *hedges*: it asks a second node too, and takes the first
+//! reply.
 //!
 //! - `routes`: the order in which nodes are tried, from members and ranges that are refreshed every second.
 //! - [`hedged`]: tries them; `budget` limits the share of requests that are hedged, or repeated after an overload.
@@ -173,7 +174,8 @@ impl Client {
     /// # Errors
     /// As [`Self::get_features`].
     pub async fn read(&self, request: GetFeaturesRequest) -> Result<FeatureMatrix, Status> {
-        // Send the id of the cached layout for these names, so that the node can omit the layout from its reply.
+        // A packed reply has the values apart from their names, which are in a layout. Send the id of the cached
+        // layout, so that the node can omit the layout if it is unchanged.
         let mut hasher = Xxh3Default::new();
         (&request.views, &request.service, &request.features).hash(&mut hasher);
         let known = self.0.layouts.lock().get(&hasher.finish()).cloned().unwrap_or_default();
@@ -296,6 +298,7 @@ impl ClientState {
         request.set_timeout(self.timeouts.deadline);
         let reply = client.unary(request, PathAndQuery::from_static(GET_FEATURES), EncodedCodec(PhantomData)).await;
 
+        // Without TLS, the token is sent only to loopback addresses. Explain that if it caused the refusal.
         let is_withheld = || endpoint(&address).is_ok_and(|node| self.credential.is_withheld_from(node.uri()));
         let reply = reply.map_err(|status| match status.code() {
             Code::Unauthenticated if is_withheld() => Status::unauthenticated(format!("{address}: {TOKEN_WITHHELD}")),

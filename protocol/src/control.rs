@@ -115,16 +115,13 @@ impl ControlChange {
             };
         }
 
-        match import {
-            Some(import) if level >= FormatLevel::IMPORT_INTERVALS => {
+        if let Some(import) = import {
+            if level >= FormatLevel::IMPORT_INTERVALS {
                 return Self::Import { definitions, request: Box::new(request), import: Box::new(import) };
             }
-            Some(import) => {
-                // Level 3 stores the import with its source.
-                let source = request.sources.entry(import.source).or_insert(SourceBackfill::at(Timestamp::MIN));
-                source.import = Some(import.at_level_three());
-            }
-            None => {}
+            // Level 3 stores the import with its source.
+            let source = request.sources.entry(import.source).or_insert(SourceBackfill::at(Timestamp::MIN));
+            source.import = Some(import.at_level_three());
         }
         Self::Backfill { definitions, start_offsets, request: Box::new(request) }
     }
@@ -271,8 +268,8 @@ impl ControlDecision {
 
 /// The start offset of a partition that was discovered after its source was added, and so is in no entry.
 ///
-/// This object is stored outside the numbered entries because it needs no barrier: no record of the partition is read
-/// before the object exists, and every replay starts at its offset.
+/// An entry must pause all readers, so that they agree on its offsets. This object needs no such pause, and is stored
+/// outside the numbered entries: no record of the partition is read before the object exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionStart {
     pub partition: PartitionId,

@@ -66,22 +66,8 @@ impl RecordExplainer<'_> {
         let source = self.reader.source_plan();
         let payload = record.payload.unwrap_or_default();
         let time = self.event_time;
-        // Raising `allowed_lateness` does not admit the times that were late already, because the event ids that would
-        // reveal their duplicates are gone. `edge` is where those times end.
-        let edge = source.stays_late_before(self.reader.partition);
-
         Some(match outcome {
-            RecordOutcome::Late if time < edge => {
-                format!("event_timestamp: {time} lies before {edge}, and was late when allowed_lateness was raised")
-            }
-            RecordOutcome::Late => {
-                let (clock, what) = match source.lateness_clock {
-                    LatenessClock::EventTime => (self.max_event_time, "the newest event before it"),
-                    LatenessClock::AppendTime => (record.log_timestamp, "the timestamp of the record"),
-                };
-                let allowed = source.allowed_lateness;
-                format!("event_timestamp: {time} is behind {what}, {clock}; allowed_lateness is {allowed}")
-            }
+            RecordOutcome::Late => self.explain_late(record),
             RecordOutcome::Dead(DeadReason::BeforeImport) => format!(
                 "event_timestamp: {time} lies before {}, up to which an import has the events",
                 self.reader.plan.imports().imported_until(self.reader.partition.source())
@@ -89,40 +75,14 @@ impl RecordExplainer<'_> {
             RecordOutcome::Dead(DeadReason::Undated) => {
                 "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
             }
-            RecordOutcome::Dead(DeadReason::Future) => match source.kind {
-                SourceKind::ChangingRows(..) => format!(
-                    "event_timestamp: {time} is more than max_skew ({}) after {}, so the row does not count until its next change",
-                    source.max_skew, record.log_timestamp
-                ),
-                SourceKind::Table(_) => {
-                    format!(
-                        "timestamp: {time} is more than {} after its load, at {}",
-                        source.max_skew, record.log_timestamp
-                    )
-                }
-                SourceKind::Events | SourceKind::Derived(_) => format!(
-                    "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
-                    record.log_timestamp, source.max_skew
-                ),
-            },
-            RecordOutcome::Dead(DeadReason::TooLarge) if source.has_row_key() => format!(
-                "the record has {} bytes; the limit with `row_key` is {ROW_RECORD_BYTES_MAX}, so leave out large columns",
-                record.own_bytes()
-            ),
-            RecordOutcome::Dead(DeadReason::TooLarge) if payload.len() > RECORD_BYTES_MAX => {
-                format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
-            }
+            RecordOutcome::Dead(DeadReason::Future) => self.explain_future(record),
+            RecordOutcome::Dead(DeadReason::TooLarge) => self.explain_too_large(record),
             RecordOutcome::Dead(reason @ (DeadReason::Undecodable | DeadReason::UnknownSchema)) => {
                 match &self.reader.extractor.format {
                     None => undecodable_json(payload),
                     Some(decoder) => decoder.explain(record, reason),
                 }
             }
-            // The guarded arms above cover large payloads. The remaining cause is the output of `explode`.
-            RecordOutcome::Dead(DeadReason::TooLarge) => format!(
-                "explode: the record has more than {RECORD_ROWS_MAX} rows, or they take more than {} MiB in all views; send smaller batches",
-                RECORD_ROW_BYTES_MAX >> 20
-            ),
             RecordOutcome::Unmatched if self.finds_no_rows(outcome) => {
                 // A stand-in field with the path of the list gets the same advice as any missing field.
                 let list = FieldPlan {
@@ -140,6 +100,64 @@ impl RecordExplainer<'_> {
             RecordOutcome::Dead(reason) => reason.name().replace('_', " "),
             RecordOutcome::Routed(_) | RecordOutcome::Unmatched | RecordOutcome::Tombstone => return None,
         })
+    }
+
+    fn explain_late(&self, record: &RawRecord<'_>) -> String {
+        let source = self.reader.source_plan();
+        let time = self.event_time;
+        // Raising `allowed_lateness` does not admit the times that were late already, because the event ids that would
+        // reveal their duplicates are gone. `edge` is where those times end.
+        let edge = source.stays_late_before(self.reader.partition);
+        if time < edge {
+            return format!(
+                "event_timestamp: {time} lies before {edge}, and was late when allowed_lateness was raised"
+            );
+        }
+
+        let (clock, what) = match source.lateness_clock {
+            LatenessClock::EventTime => (self.max_event_time, "the newest event before it"),
+            LatenessClock::AppendTime => (record.log_timestamp, "the timestamp of the record"),
+        };
+        let allowed = source.allowed_lateness;
+        format!("event_timestamp: {time} is behind {what}, {clock}; allowed_lateness is {allowed}")
+    }
+
+    fn explain_future(&self, record: &RawRecord<'_>) -> String {
+        let source = self.reader.source_plan();
+        let time = self.event_time;
+        match source.kind {
+            SourceKind::ChangingRows(..) => format!(
+                "event_timestamp: {time} is more than max_skew ({}) after {}, so the row does not count until its next change",
+                source.max_skew, record.log_timestamp
+            ),
+            SourceKind::Table(_) => {
+                format!(
+                    "timestamp: {time} is more than {} after its load, at {}",
+                    source.max_skew, record.log_timestamp
+                )
+            }
+            SourceKind::Events | SourceKind::Derived(_) => format!(
+                "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
+                record.log_timestamp, source.max_skew
+            ),
+        }
+    }
+
+    fn explain_too_large(&self, record: &RawRecord<'_>) -> String {
+        let payload = record.payload.unwrap_or_default();
+        if self.reader.source_plan().has_row_key() {
+            format!(
+                "the record has {} bytes; the limit with `row_key` is {ROW_RECORD_BYTES_MAX}, so leave out large columns",
+                record.own_bytes()
+            )
+        } else if payload.len() > RECORD_BYTES_MAX {
+            format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
+        } else {
+            format!(
+                "explode: the record has more than {RECORD_ROWS_MAX} rows, or they take more than {} MiB in all views; send smaller batches",
+                RECORD_ROW_BYTES_MAX >> 20
+            )
+        }
     }
 
     fn explain_fault(&self, record: &RawRecord<'_>, fault: &FieldFault) -> String {
@@ -266,13 +284,17 @@ fn undecodable_json(payload: &[u8]) -> String {
         _ if is_repairable => "has a bare NaN or Infinity, which is not JSON; reading: 2 reads it",
         [0, _, _, _, _, ..] => "begins with a schema id and is not JSON; write format: avro or format: protobuf",
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16; write it as UTF-8",
-        _ => &match (std::str::from_utf8(payload), serde_json::from_slice::<IgnoredAny>(payload)) {
-            (Err(error), _) => format!("is not UTF-8 at byte {}", error.valid_up_to()),
-            (_, Err(error)) => format!("is not JSON: {error}").replace("line 1 column", "column"),
-            // The decoder rejects an otherwise valid object only for an unpaired surrogate.
-            (Ok(text), _) if text.trim_start().starts_with('{') => "has half of a surrogate pair (\\ud800)".to_owned(),
-            _ => "is not a JSON object".to_owned(),
-        },
+        _ => &syntax_problem(payload),
     };
     format!("the payload `{}` {problem}", one_line(&excerpt(payload)))
+}
+
+fn syntax_problem(payload: &[u8]) -> String {
+    match (std::str::from_utf8(payload), serde_json::from_slice::<IgnoredAny>(payload)) {
+        (Err(error), _) => format!("is not UTF-8 at byte {}", error.valid_up_to()),
+        (_, Err(error)) => format!("is not JSON: {error}").replace("line 1 column", "column"),
+        // The decoder rejects an otherwise valid object only for an unpaired surrogate.
+        (Ok(text), _) if text.trim_start().starts_with('{') => "has half of a surrogate pair (\\ud800)".to_owned(),
+        _ => "is not a JSON object".to_owned(),
+    }
 }

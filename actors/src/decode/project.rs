@@ -23,7 +23,7 @@ use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{
-    ErrorPolicy, FieldSlot, JoinKey, MeasureType, Plan, ReadingVersion, SourcePlan, ViewBackfill, ViewPlan,
+    ErrorPolicy, FieldSlot, JoinKey, Measure, MeasureType, Plan, ReadingVersion, SourcePlan, ViewBackfill, ViewPlan,
 };
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
@@ -53,7 +53,7 @@ pub(super) enum ProjectionOutcome {
 pub(super) struct WrongType(pub(super) ErrorPolicy);
 
 impl WrongType {
-    /// The error that makes the view reject the record.
+    /// The error that makes the view reject the record. Also used for a key that is null or too long.
     pub(super) const REJECTS: Self = Self(ErrorPolicy::Reject);
 
     pub(super) fn ignore_if_allowed(self) -> Result<(), Self> {
@@ -185,24 +185,7 @@ impl ViewProjector {
                     distinct_filters.len() - 1
                 })
             });
-            let value = measure.value.as_ref();
-            let value = value.map(|(value, items)| {
-                let compile = match items {
-                    MeasureType::WideDecimals(_) => CompiledExpression::wide_digits,
-                    _ => CompiledExpression::new,
-                };
-                (RequiredCells::of(value, &mut inputs), compile(value, &mut inputs))
-            });
-            let rank = measure.rank.as_ref();
-            let rank =
-                rank.map(|rank| (RequiredCells::of(rank, &mut inputs), CompiledExpression::new(rank, &mut inputs)));
-            measures.push(CompiledMeasure {
-                filter,
-                value,
-                rank,
-                text_bytes_max: measure.text_bytes_max(),
-                is_record: measure.items() == MeasureType::Records,
-            });
+            measures.push(CompiledMeasure::new(measure, filter, &mut inputs));
         }
 
         let filters = distinct_filters.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
@@ -278,24 +261,23 @@ impl ViewProjector {
         let mut bad = 0;
         for (at, measure) in self.measures.iter().enumerate() {
             if let Some(filter) = measure.filter {
-                let answer = match self.filter_results[filter] {
-                    Some(answer) => answer,
-                    None => match holds(&self.filters[filter], &self.inputs, cells, event) {
-                        Ok(answer) => answer,
-                        Err(wrong) => {
-                            wrong.ignore_if_allowed()?;
-                            // The event might have passed the filter, so mark the measure's value, if any, as bad.
-                            if measure.value.is_some() {
-                                present |= 1 << at;
-                                bad |= 1 << at;
-                            }
-                            continue;
-                        }
-                    },
+                let passes = match self.filter_results[filter] {
+                    Some(cached) => Ok(cached),
+                    None => holds(&self.filters[filter], &self.inputs, cells, event),
                 };
-                self.filter_results[filter] = Some(answer);
-                if !answer {
-                    continue;
+                self.filter_results[filter] = passes.ok();
+                match passes {
+                    Ok(true) => {}
+                    Ok(false) => continue,
+                    Err(wrong) => {
+                        wrong.ignore_if_allowed()?;
+                        // The event might have passed the filter, so mark the measure's value, if any, as bad.
+                        if measure.value.is_some() {
+                            present |= 1 << at;
+                            bad |= 1 << at;
+                        }
+                        continue;
+                    }
                 }
             }
 
@@ -313,6 +295,26 @@ impl ViewProjector {
 }
 
 impl CompiledMeasure {
+    fn new(measure: &Measure, filter: Option<usize>, inputs: &mut ExpressionInputs) -> Self {
+        let value = measure.value.as_ref().map(|(expression, value_type)| {
+            let needs = RequiredCells::of(expression, inputs);
+            let program = match value_type {
+                MeasureType::WideDecimals(_) => CompiledExpression::wide_digits(expression, inputs),
+                _ => CompiledExpression::new(expression, inputs),
+            };
+            (needs, program)
+        });
+        let rank =
+            measure.rank.as_ref().map(|rank| (RequiredCells::of(rank, inputs), CompiledExpression::new(rank, inputs)));
+        Self {
+            filter,
+            value,
+            rank,
+            text_bytes_max: measure.text_bytes_max(),
+            is_record: measure.items() == MeasureType::Records,
+        }
+    }
+
     /// Computes and appends the value for an event that has passed the measure's filter. An error rejects the event.
     #[inline(always)]
     fn evaluate<'r>(

@@ -1,18 +1,21 @@
-//! The feed of one partition on one node: the receiver for local ranges and, while there are subscribers, a decoder and
-//! a sender. The feed does no I/O, and returns each required action as a [`FeedAction`].
+//! Supplies this node's key ranges with the rows of one partition.
+//!
+//! The node that reads and decodes the partition is called its *reader*, and runs a *sender*. Each node has a
+//! *receiver*, which subscribes to the sender of this node or of another one:
 //!
 //! ```text
 //! log -> decoder -> sender -+-> receiver -> shards      this node reads the partition
 //!                           +-> other nodes
 //! other node -----------------> receiver -> shards      another node reads it
 //! ```
-//! Local messages between sender and receiver are delivered immediately and in order, so a chunk becomes a frame for
-//! the shards within one call.
+//! A *chunk* is the decoded rows of consecutive offsets, and a *frame* is a chunk filtered to a subscriber's ranges.
+//! The sender buffers recent chunks in a *ring*, and serves older offsets by a *replay* of the log. The receiver groups
+//! its ranges by position, and the main group is the *frontier*.
 //!
-//! A *chunk* is the decoded rows of consecutive offsets, and a *frame* is a chunk filtered to a subscriber's key
-//! ranges. The sender buffers recent chunks in a *ring*, and serves older offsets by a *replay* of the log. The
-//! receiver groups its ranges by position, and the main group is the *frontier*. `Mutation` branches are deliberate
-//! bugs that only tests enable.
+//! Sender and receiver do no I/O, and return *effects*. An effect that is a message for this node is delivered within
+//! the same call. The remaining work is returned to the caller as a [`FeedAction`].
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -237,19 +240,7 @@ impl PartitionFeed {
     ) {
         self.with_sender(now, actions, |sender, out| sender.on_tick(now, out));
 
-        let current_reader = self.receiver.reader().unwrap_or(self.me.node);
-        let wanted = self.select_reader(current_reader, candidates, end);
-
-        // When this node takes over from a remote reader, it stays subscribed there until its own decoder is ready.
-        // `chunk` or a later tick completes the switch.
-        let is_taking_over = wanted == self.me.node && current_reader != wanted;
-        self.is_switching_to_local = false;
-        if is_taking_over {
-            let is_ready = self.prepare_local_reader(end, actions);
-            self.is_switching_to_local = !is_ready;
-        }
-        let reader = if self.is_switching_to_local { current_reader } else { wanted };
-        self.subscribe_to(now, reader, actions);
+        self.update_subscription(now, candidates, end, actions);
         self.with_receiver(now, actions, |receiver, out| receiver.on_tick(now, end, out));
 
         // Stop a local reader without subscribers, unless this node is about to subscribe.
@@ -258,6 +249,24 @@ impl PartitionFeed {
             self.local_reader = None;
             actions.push(FeedAction::StopReading);
         }
+    }
+
+    /// Subscribes to the selected reader. If that is this node and its decoder is not ready, the remote subscription
+    /// stays until `chunk` or a later tick completes the switch.
+    fn update_subscription(
+        &mut self,
+        now: Timestamp,
+        candidates: &[PlacementCandidate],
+        end: Offset,
+        actions: &mut Vec<FeedAction>,
+    ) {
+        let current = self.receiver.reader().unwrap_or(self.me.node);
+        let wanted = self.select_reader(current, candidates, end);
+
+        let is_taking_over = wanted == self.me.node && current != wanted;
+        let is_wanted_ready = if is_taking_over { self.prepare_local_reader(end, actions) } else { true };
+        self.is_switching_to_local = !is_wanted_ready;
+        self.subscribe_to(now, if is_wanted_ready { wanted } else { current }, actions);
     }
 
     /// Advances the selection by one tick, and returns the node that should read the partition for this one.
@@ -284,6 +293,7 @@ impl PartitionFeed {
 
     /// Whether the local decoder can supply the next rows. Starts one if there is none.
     fn prepare_local_reader(&mut self, end: Offset, actions: &mut Vec<FeedAction>) -> bool {
+        // Without a frontier, no range waits for rows.
         let Some(frontier) = self.receiver.frontier().map(|position| position.next) else { return true };
         let Some(local_reader) = &self.local_reader else {
             self.local_reader = self.start_local_reader(None);
@@ -442,7 +452,8 @@ impl PartitionFeed {
         let sender = FeedSender::new(self.me, self.origin, start, latest.index, latest.at.get(partition));
         let mut decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, sender.head().clone());
         if remote.is_none() {
-            // End a chunk at each local position, so that the ranges there can join.
+            // Ranges that are ahead of the frontier can join it only between two chunks, so end a chunk at each
+            // position.
             decoder = decoder.ending_at(local_positions().map(|position| position.next));
         }
         Some(LocalReader { decoder, sender })

@@ -2,13 +2,16 @@
 //!
 //! A number's bucket consists of its sign, its exponent and the leading bits of its mantissa. When there are too many
 //! buckets, one more bit is dropped. The result does not depend on the order of additions and merges.
+//!
+//! For example, with two bits of the mantissa, the buckets between 4 and 8 begin at 4, 5, 6 and 7. With one bit, they
+//! begin at 4 and 6. The *weight* of a number tells how many times it counts.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 const BUCKETS_MAX: usize = 256;
-/// Leaves 10 bits of the mantissa.
+/// Leaves 10 of the 52 bits of the mantissa.
 const SHIFT_MIN: u8 = 42;
 /// Far beyond any real count, and low enough that sums do not overflow.
 pub(super) const WEIGHT_MAX: u64 = 1 << 48;
@@ -55,7 +58,8 @@ impl ValueHistogram {
     pub(super) fn coarsened(&self, shift: u8) -> Self {
         let mut buckets = BTreeMap::new();
         for (bucket, weight) in &self.buckets {
-            // Magnitudes are offset by one, to keep bucket 0 for zero.
+            // Remove the offset of one, drop more bits, and restore the offset. Bucket 0 stays 0, because its sign is
+            // 0.
             let magnitude = ((bucket.abs() - 1) >> (shift - self.shift)) + 1;
             *buckets.entry(bucket.signum() * magnitude).or_default() += weight;
         }

@@ -1,10 +1,10 @@
 //! Finds the gaps among the history files of a partition, and distinguishes lost files from deliberately deleted ones.
 //!
-//! The files form a chain, in which each file starts at the `HistoryLink` (offset and times) where the previous one
-//! ends. A listing cannot reveal files missing at either end, so the expected ends come from separate objects.
+//! History files archive a partition's events. Each file starts where the previous one ends, and this boundary is a
+//! *link*. A link has the offset (`next`), and the maximum event time before that offset (`max`).
 //!
-//! History files archive a partition's events. In a link, `next` is the offset, and `max` the maximum event time before
-//! it. *Trimming* deletes the oldest files on purpose.
+//! A gap between two files is visible in their links. Files that are missing at either end leave no such trace, so the
+//! expected ends are recorded in separate objects. *Trimming* deletes the oldest files on purpose.
 
 use featuregrid_protocol::history::{HistoryFileStart, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::Offset;
@@ -112,7 +112,7 @@ impl HistoryExtent {
         let derived_bookmark = self.bookmark.filter(|link| link.next >= derived_from.next);
         // Until the derived source has files of its own, its history ends at `derived_from`, provided that the parent
         // had events.
-        let seam = HistoryLink {
+        let end_of_parent_files = HistoryLink {
             next: derived_from.next,
             max: derived_from.max,
             logged: derived_from.max,
@@ -121,7 +121,7 @@ impl HistoryExtent {
         let parent_had_events = derived_from.max > Timestamp::MIN;
         Self {
             start: parent.start.filter(|first| first.from < derived_from.next),
-            bookmark: derived_bookmark.or(parent_had_events.then_some(seam)),
+            bookmark: derived_bookmark.or(parent_had_events.then_some(end_of_parent_files)),
             // Until its first record, a partition has an end but no files.
             end: if derived_bookmark.is_some() { self.end } else { 0 },
             is_table: false,
@@ -134,8 +134,10 @@ impl HistoryExtent {
     pub fn file_after(&self, before: Option<&HistoryLink>) -> Option<LostHistoryFile> {
         // A table must have a file at offset 0, so a later recorded start is ignored.
         let start = self.start.filter(|start| !self.is_table || start.from == 0);
-        // If `start` is after the link, the files in between were trimmed.
-        let known = before.map(HistoryLink::start).max(start).map(LostHistoryFile::from);
+        // Take the later of the two files, or the one that is known. If `start` is later, the files before it were
+        // trimmed.
+        let after_link = before.map(HistoryLink::start);
+        let known = after_link.max(start).map(LostHistoryFile::from);
         known.or(self.is_table.then_some(LostHistoryFile { from: 0, day: None }))
     }
 }

@@ -20,9 +20,9 @@ use crate::decode::{ParsedRecord, RawRecord, RecordDecoder};
 pub struct HistorySegment {
     plan: Arc<Plan>,
     /// Decides which records are events, and tracks the position. Produces no rows.
-    interpreter: RecordDecoder,
+    decoder: RecordDecoder,
     from: HistoryLink,
-    /// The end of the interval so far. The offset and the maximum event time are taken from `interpreter` at the end.
+    /// The end of the interval so far. The offset and the maximum event time are taken from `decoder` at the end.
     to: HistoryLink,
     events: u64,
     /// The bounds of the events that were first rejected and later replayed, after a bulk import had already covered
@@ -46,7 +46,8 @@ impl HistorySegment {
     pub fn new(plan: Arc<Plan>, partition: PartitionId, from: HistoryLink) -> Self {
         let start = PartitionPosition { max: from.max, ..PartitionPosition::start(from.next) };
         Self {
-            interpreter: RecordDecoder::without_views(Arc::clone(&plan), partition, start).of_log(),
+            // `of_log` applies the source's policy for records without a log timestamp, as ingest does.
+            decoder: RecordDecoder::without_views(Arc::clone(&plan), partition, start).of_log(),
             plan,
             from,
             to: from,
@@ -68,13 +69,13 @@ impl HistorySegment {
         self.to.logged = record.log_timestamp.min(applied_at).max(self.to.logged);
         if UtcDay::of(self.to.logged) > UtcDay::of(self.from.logged) {
             // `to` becomes the next file's `from`, and already has the new day, so that file accepts this record.
-            self.interpreter.advance_to(record.offset);
+            self.decoder.advance_to(record.offset);
             return SegmentStep::NextDay;
         }
 
         // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
         let applied = applied_at.max(self.to.applied);
-        let partition = self.interpreter.partition();
+        let partition = self.decoder.partition();
         let inspect = |event: &ParsedRecord<'_>| {
             // `admit` marks a rejected record (dead letter) that was replayed.
             if let Some(time) = event.event_time
@@ -86,8 +87,8 @@ impl HistorySegment {
             keep(event, applied);
         };
 
-        match self.interpreter.record_and_inspect(record, inspect) {
-            Some(outcome) if self.interpreter.is_archived(outcome) => {
+        match self.decoder.record_and_inspect(record, inspect) {
+            Some(outcome) if self.decoder.is_archived(outcome) => {
                 self.to.applied = applied;
                 self.events += 1;
                 SegmentStep::Archived
@@ -98,12 +99,12 @@ impl HistorySegment {
 
     /// The decoder, for loading the schemas of the next record.
     pub fn decoder(&mut self) -> &mut RecordDecoder {
-        &mut self.interpreter
+        &mut self.decoder
     }
 
     /// Skips to `next`: no records remain before it. `later` is the plan in force from there on.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
-        self.interpreter.advance_towards(next, later);
+        self.decoder.advance_towards(next, later);
     }
 
     /// The visibility time of the last event.
@@ -115,15 +116,15 @@ impl HistorySegment {
     /// The first unprocessed offset.
     #[must_use]
     pub fn next(&self) -> Offset {
-        self.interpreter.position().next
+        self.decoder.position().next
     }
 
     /// Ends the file and returns its metadata.
     #[must_use]
     pub fn end(mut self) -> HistoryFileMetadata {
         // The decoder updates its counters only when its current batch is ended.
-        self.interpreter.cut();
-        let PartitionPosition { next, max, counters, last } = self.interpreter.position();
+        self.decoder.cut();
+        let PartitionPosition { next, max, counters, last } = self.decoder.position();
         let PartitionCounters { records, late, dead_lettered, tombstones, .. } = *counters;
         HistoryFileMetadata {
             index: self.plan.index,

@@ -70,6 +70,21 @@ struct CachedFrontier {
     is_caught_up: bool,
 }
 
+impl CachedFrontier {
+    /// Returns the frontier of a key, and replaces `cache` if that holds another one. `None` if the shard lacks the
+    /// key's range.
+    #[inline]
+    fn of<'c>(cache: &'c mut Option<Self>, shard: &Shard, hash: KeyHash, required: &OffsetVector) -> Option<&'c Self> {
+        let id = shard.frontier_of(hash)?;
+        if cache.as_ref().is_none_or(|cached| cached.id != id) {
+            let reached = offsets(shard.positions(shard.range_of(hash)?)?);
+            let is_caught_up = reached.covers(required);
+            *cache = Some(Self { id, offsets: Arc::new(reached), is_caught_up });
+        }
+        cache.as_ref()
+    }
+}
+
 pub struct ShardActor;
 
 pub struct ShardState {
@@ -125,7 +140,8 @@ impl Actor for ShardActor {
         message: ShardMessage,
         state: &mut ShardState,
     ) -> Result<(), ActorProcessingErr> {
-        // A message may name a child of a range that this shard has not split yet.
+        // Ranges are split into smaller ones gradually (see `Split`). If the message already names one of the smaller
+        // ranges, do that split now.
         for range in message.ranges() {
             state.shard.shard_mut().split_for(range);
         }
@@ -352,22 +368,14 @@ impl ShardState {
             if refusal.is_some() {
                 return refusal;
             }
-            let frontier_id = shard.frontier_of(hash)?;
-            let frontier = match &mut cached_frontier {
-                Some(cached) if cached.id == frontier_id => cached,
-                cache => {
-                    let reached = offsets(shard.positions(shard.range_of(hash)?)?);
-                    let is_caught_up = reached.covers(&read.at_least);
-                    cache.insert(CachedFrontier { id: frontier_id, offsets: Arc::new(reached), is_caught_up })
-                }
-            };
+            let frontier = CachedFrontier::of(&mut cached_frontier, shard, hash, &read.at_least)?;
             if !frontier.is_caught_up {
                 return Some(ShardReadOutcome::Behind);
             }
 
             let ResultSelection { view, results } = &read.selections[selection];
             let EntityLookup { key, as_of } = &read.entities[entity];
-            let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
+            let request_values = read.sent.get(selection).map(|columns| columns.row(entity)).unwrap_or_default();
             let first_reading = answers.next_reading();
             // Consecutive items often read the same entity, as when one user is scored against many candidates. The
             // shard can then reuse the windows that it has just evaluated.
@@ -376,8 +384,14 @@ impl ShardState {
             if previous == current {
                 shard.reader().repeat_read();
             }
-            let context =
-                shard.reader().read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
+            let context = shard.reader().read_into(
+                *view,
+                results,
+                HashedKey { hash, key },
+                *as_of,
+                request_values,
+                &mut answers,
+            )?;
             last_read = current;
 
             if shard.reader().derivation_steps() > steps_max {

@@ -2,7 +2,8 @@
 //! to the committed ones.
 //!
 //! Spark's streaming sink has `_spark_metadata/N` for each batch, and `N.compact` for all batches up to N. Databricks
-//! writes `_started_ID` and `_committed_ID` into each folder, and has `-tid-ID-` in the names of the files of that job.
+//! writes the *markers* `_started_ID` and `_committed_ID` into each folder, and has `-tid-ID-` in the names of the
+//! files of that job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,14 +71,10 @@ impl CommitLogs {
             }
         }
 
-        // The path may be inside the output folder of a streaming sink.
-        for levels in 1..=components.len() {
-            let found = tree.find(&format!("{}{STREAM_LOG}/", "../".repeat(levels)), usize::MAX)?;
-            if !found.is_empty() {
-                logs.is_above = true;
-                // The empty prefix covers all listed files. The nearest log wins.
-                stream_logs.entry("").or_insert(found);
-            }
+        if let Some(log_files) = nearest_stream_log_above(tree, components.len())? {
+            logs.is_above = true;
+            // The empty prefix covers all listed files, unless the listed path has a log of its own.
+            stream_logs.entry("").or_insert(log_files);
         }
         for (sink_prefix, log_files) in stream_logs {
             logs.streams.insert(sink_prefix.to_owned(), committed_by_stream(tree, &log_files)?);
@@ -157,6 +154,19 @@ impl CommitLogs {
             None => Ok(true),
         }
     }
+}
+
+/// The listed path may be inside the output folder of a streaming sink. Returns the files of the nearest log in the
+/// `depth` folders above the path.
+fn nearest_stream_log_above(tree: &impl FileTree, depth: usize) -> Result<Option<Vec<SourceFile>>, ListingError> {
+    let mut nearest = None;
+    for levels in 1..=depth {
+        let found = tree.find(&format!("{}{STREAM_LOG}/", "../".repeat(levels)), usize::MAX)?;
+        if nearest.is_none() && !found.is_empty() {
+            nearest = Some(found);
+        }
+    }
+    Ok(nearest)
 }
 
 /// The Databricks job id in a file name: `42` in `part-00000-tid-42-abc.parquet`.

@@ -3,6 +3,9 @@
 //!
 //! A *page* is the state of one entity in one *ladder*, which is a series of tiles. The *results* of a view are its
 //! aggregates (`features`), followed by formulas over them. `t_max` is the maximum event time of the view's source.
+//!
+//! The explanation begins with an ordinary read, and then inspects the intermediate results that the reader has left in
+//! its `scratch` buffers. A view's plan has its definition, and its *layout* tells where the shard stores each part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -98,24 +101,25 @@ impl ShardReader<'_> {
     pub fn explain(&mut self, query: &ExplainQuery) -> Option<EntityExplanation> {
         let reading = self.read_with(query.view, &query.key, query.as_of, query.sent.row(0))?;
         let hash = KeyHash::of(&query.key);
-        let at = self.ranges.find(hash)?;
-        let layout = Arc::clone(&self.ranges[at].layout);
+        let range_index = self.ranges.find(hash)?;
+        let layout = Arc::clone(&self.ranges[range_index].layout);
         let view = &layout.views[query.view];
         let view_plan = layout.plan.views.get(query.view)?;
         let source = layout.plan.source_of(view_plan);
 
-        // Only times within `slack` of `t_max` can be evaluated. `resolve` returns `None` for earlier ones.
-        let t_max = view.t_max(self.frontiers.clocks(self.ranges[at].frontier));
+        // A range's *frontier* has the offsets and event times that the range has reached.
+        let t_max = view.t_max(self.frontiers.clocks(self.ranges[range_index].frontier));
         // Finds the entity's newest event times, and leaves the location of each of its pages in `scratch.buckets`.
-        let newest_events = self.fold_entity(at, &layout, view, t_max, hash, &query.key);
+        let newest_events = self.fold_entity(range_index, &layout, view, t_max, hash, &query.key);
         let requested = requested_time(query.as_of, newest_events, source.max_skew);
+        // A time more than `slack` before `t_max` cannot be evaluated, and `resolve` returns `None` for it.
         let is_in_range = |time| resolve(time, newest_events, t_max, source.slack).is_some();
 
-        let windows = self.feature_windows(at, query, requested, reading.evaluation_time, is_in_range);
+        let windows = self.feature_windows(range_index, query, requested, reading.evaluation_time, is_in_range);
 
         let positions = self
             .frontiers
-            .positions(self.ranges[at].frontier)
+            .positions(self.ranges[range_index].frontier)
             .iter()
             .filter(|(partition, _)| partition.source() == view.source && !partition.is_import());
         let mut explanation = EntityExplanation {
@@ -130,7 +134,7 @@ impl ShardReader<'_> {
             version: None,
             reading,
         };
-        self.explain_pages(at, query, t_max, &mut explanation);
+        self.explain_pages(range_index, query, t_max, &mut explanation);
         Some(explanation)
     }
 
@@ -138,13 +142,13 @@ impl ShardReader<'_> {
     /// follow a read of the entity, which leaves the bounds of all windows in `scratch.window_results`.
     fn feature_windows(
         &self,
-        at: usize,
+        range_index: usize,
         query: &ExplainQuery,
         requested: Timestamp,
         evaluation_time: Timestamp,
         is_in_range: impl Fn(Timestamp) -> bool,
     ) -> Vec<FeatureWindows> {
-        let layout = &self.ranges[at].layout;
+        let layout = &self.ranges[range_index].layout;
         let view = &layout.views[query.view];
         let view_plan = &layout.plan.views[query.view];
 
@@ -175,24 +179,26 @@ impl ShardReader<'_> {
     }
 
     /// Adds what the entity's pages contain: the version of a table's row, or the partitions and the tiles of an
-    /// aggregate. `at` is the index of the entity's range, and `scratch.buckets` must locate the pages.
+    /// aggregate. `scratch.buckets` must locate the pages.
     fn explain_pages(
         &mut self,
-        at: usize,
+        range_index: usize,
         query: &ExplainQuery,
         t_max: Timestamp,
         explanation: &mut EntityExplanation,
     ) {
-        let layout = Arc::clone(&self.ranges[at].layout);
+        let layout = Arc::clone(&self.ranges[range_index].layout);
         let view = &layout.views[query.view];
         let view_plan = &layout.plan.views[query.view];
 
         // `ladder` counts across all views. A bucket is the page's place in the hash table of that ladder.
         for (ladder_in_view, (ladder, bucket)) in view.ladders.clone().zip(&self.scratch.buckets).enumerate() {
             let shape = &layout.shapes[ladder];
-            let Some(entry) = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket)) else {
+            let Some(entry) = bucket.and_then(|bucket| self.ranges[range_index].tables[ladder].get_bucket_mut(bucket))
+            else {
                 continue;
             };
+            // The table entry only points to the page, whose memory is borrowed from the shard's allocator (`slab`).
             let mut memory = self.slab.lend(&mut entry.slot);
             let page = EntityPage::open(shape, &mut memory);
 

@@ -1,5 +1,6 @@
-//! The sink engine drives all sinks of a node, with one runner per sink and one predictor per model. The engine does no
-//! I/O: the caller ticks it after replies and about every 10 ms, and performs the commands that it returns.
+//! Drives all sinks of a node. A *runner* computes and delivers the records of one sink, and a *predictor* makes the
+//! calls to one model. The engine does no I/O: the caller ticks it after replies and about every 10 ms, and performs
+//! the commands that it returns.
 //!
 //! A *ticket* matches a reply to its command. A *position* tells how far a sink has delivered the records of a range.
 //! *Pacing* delays ingest so that it does not get too far ahead of the sinks.
@@ -101,10 +102,7 @@ impl SinkEngine {
     pub fn tick(&mut self, environment: SinkEnvironment<'_>) -> Vec<SinkCommand> {
         let SinkEnvironment { now, wall, history, view, feed } = environment;
         let plan = &history.latest().plan;
-        let previous_index = self.history.replace(Arc::clone(history)).map(|known| known.latest().index);
-        if previous_index != Some(plan.index) {
-            self.redefine(plan);
-        }
+        self.follow_definitions(history);
         if self.started.is_none() && view.has_started {
             self.started = Some(now);
         }
@@ -149,10 +147,19 @@ impl SinkEngine {
         }
 
         if self.is_stopping || is_recovering {
+            // Store the positions earlier than the regular schedule would.
             self.positions.hurry();
         }
         commands.extend(self.positions.poll(now, plan, &mut self.tickets).into_iter().map(SinkCommand::Store));
         commands
+    }
+
+    fn follow_definitions(&mut self, history: &Arc<ActivationHistory>) {
+        let plan = &history.latest().plan;
+        let previous = self.history.replace(Arc::clone(history));
+        if previous.map(|known| known.latest().index) != Some(plan.index) {
+            self.redefine(plan);
+        }
     }
 
     /// Adds, updates and removes runners and predictors to match new definitions.

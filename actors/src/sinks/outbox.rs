@@ -1,10 +1,15 @@
-//! Buffers the records of a sink from evaluation to acknowledgement, in order. Among them are *checkpoints*: the
-//! positions that may be stored once all earlier records are delivered.
+//! Buffers the records of a sink in order, from their evaluation until the destination acknowledges them.
 //!
-//! An entry passes four queues: it waits for its prediction (`scoring`), for a batch (`ready`), for the destination
-//! (`batch`), and, if it is a checkpoint, for the dead letters before it to be stored (`delivered`).
+//! A *position* tells how far the records of a key range are delivered. Positions travel among the records as
+//! *checkpoints*, so that each is stored only after all records before it. A *grant* is an uninterrupted period in
+//! which this node may send the records of a range.
 //!
-//! A *grant* is an uninterrupted period in which this node may send the records of a range.
+//! An entry passes these queues:
+//!
+//! 1. `scoring`: waits for the prediction of a model, if the sink has one.
+//! 2. `ready`: waits for a batch.
+//! 3. `batch`: waits for the destination.
+//! 4. `delivered`: a checkpoint waits until the undeliverable records before it (dead letters) are stored.
 
 mod batch;
 

@@ -1,6 +1,10 @@
 //! Computes retractions when the changes of a source with `row_key` come from files (`docs/internals/protocols.md`,
 //! section U, rule R7). A change must subtract what the previous version of its row added to the aggregates, so the
 //! current version of each row is held in memory.
+//!
+//! For example, if the amount of an order changes from 10 to 12, the change yields a *retraction* of 10 and an addition
+//! of 12. The order is a row of the source. A `Row` in a `RowBatch` is something else: what the order contributes to
+//! one view.
 
 use std::collections::BTreeMap;
 
@@ -45,14 +49,14 @@ impl CurrentRows {
         let mut change = TimedRows { since: current.since, rows: RowBatch::default() };
         // A retraction is a copy of an old row, with a reserved row number that makes the shard subtract it.
         let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
-        for row in current.rows.iter() {
-            change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row });
+        for contribution in current.rows.iter() {
+            change.rows.copy(&Row { head: &RowHead { place, ..*contribution.head }, ..contribution });
         }
 
         current.rows.clear();
-        for row in rows.iter().filter(|row| !row.head.place.is_retraction()) {
-            current.rows.copy(&row);
-            change.rows.copy(&row);
+        for contribution in rows.iter().filter(|contribution| !contribution.head.place.is_retraction()) {
+            current.rows.copy(&contribution);
+            change.rows.copy(&contribution);
         }
         change
     }

@@ -1,6 +1,9 @@
 //! Staged loads: a new or changed table is loaded into a hidden *prepared view* during a backfill, and served only when
-//! the backfill switches to the new definitions (`docs/internals/protocols.md`, section T, rule R11). The loader's
-//! stored ledger records the current stage.
+//! the backfill switches to the new definitions (`docs/internals/protocols.md`, section T, rule R11).
+//!
+//! A `TableStaging` is the staged load that the plan asks for now. The *ledger* is the loader's stored record of its
+//! progress, and `ledger.stage` is the staged load that the loader last began. The two differ after a backfill begins
+//! or ends, until `enter` updates the ledger.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
@@ -65,9 +68,9 @@ pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<Table
 pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<TableStaging>) {
     let index = staging.map(|staging| staging.index);
     if let Some(ended) = ledger.stage.take_if(|stage| Some(stage.index) != index) {
-        let served = std::mem::take(&mut ledger.served_files);
+        let files_before_stage = std::mem::take(&mut ledger.served_files);
         if !plan.backfills.has_switched(ended.index) {
-            ledger.files = served;
+            ledger.files = files_before_stage;
         }
     }
 
@@ -75,6 +78,7 @@ pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<Table
         && ledger.stage.is_none()
     {
         ledger.stage = Some(StagedLoad { index, end: None });
+        // Save the list of loaded files for the rollback above.
         ledger.served_files = ledger.files.clone();
     }
 }

@@ -51,6 +51,7 @@ impl ImportStages {
     #[must_use]
     pub fn of(history: &ActivationHistory, source: &str) -> Self {
         let mut stages = Self::default();
+        // An import takes two consecutive entries of the control log: `before` begins it, and `activation` ends it.
         for (before, activation) in history.iter().zip(history.iter().skip(1)) {
             let Some(import) = import_of(&activation.plan, source) else { continue };
             let was_running = before.plan.imports().running_import().is_some_and(|imported| imported.name == source);

@@ -87,19 +87,7 @@ impl<'a> ReplaySchedule<'a> {
             sorted.clear();
             sorted.extend(entity_queries.iter().map(|query| (schedule.visible_rows(*query), *query)));
             sorted.sort_unstable();
-            // Times are totally ordered, so each variant with a time forms one chain. Tokens are only partially
-            // ordered.
-            for alike in
-                sorted.chunk_by_mut(|one, other| std::mem::discriminant(&one.0) == std::mem::discriminant(&other.0))
-            {
-                if matches!(alike[0].0, VisibleRows::Token(..)) {
-                    for chain in schedule.token_chains(alike) {
-                        schedule.add_chain(&chain, slice);
-                    }
-                } else {
-                    schedule.add_chain(alike, slice);
-                }
-            }
+            schedule.add_chains(&mut sorted, slice);
 
             let queried = &queries.entities[entity as usize];
             let hash = KeyFilter::hash(queried.view, queried.hash);
@@ -109,13 +97,30 @@ impl<'a> ReplaySchedule<'a> {
         schedule
     }
 
+    /// Adds the chains for the sorted queries of one entity. Times are totally ordered, so each variant of
+    /// `VisibleRows` with only a time forms one chain. Tokens are partially ordered, and may need several.
+    fn add_chains(&mut self, sorted: &mut [QueryVisibility], slice: QuerySlice) {
+        for same_variant in
+            sorted.chunk_by_mut(|one, other| std::mem::discriminant(&one.0) == std::mem::discriminant(&other.0))
+        {
+            if matches!(same_variant[0].0, VisibleRows::Token(..)) {
+                for chain in self.token_chains(same_variant) {
+                    self.add_chain(&chain, slice);
+                }
+            } else {
+                self.add_chain(same_variant, slice);
+            }
+        }
+    }
+
     fn visible_rows(&self, number: u32) -> VisibleRows {
         let query = &self.queries.list[number as usize];
         let is_table = self.queries.view_of(query).table.is_some();
         let source = self.queries.source_of(query);
 
-        // If the end of the initial load is unknown, the changes of a source with `row_key` come from files. Files do
-        // not tell when a change became visible, so only its time can decide.
+        // A source with `row_key` carries the changes of a database table, and a cluster records where its initial load
+        // ended. Without that record, the changes come from files. Files do not tell when a change became visible, so
+        // only its time can decide.
         if source.has_row_key() && source.past.first_load_end.is_none() {
             return VisibleRows::HappenedBefore(query.as_of);
         }

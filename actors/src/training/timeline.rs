@@ -33,16 +33,18 @@ struct TimeBucket {
 impl EventTimeline {
     pub(super) fn add(&mut self, time: Timestamp, offset: Offset) {
         self.insert(TimeBucket { first: (time, offset), last: time });
-        // With the current shift, this only enforces `BUCKETS_MAX`.
-        self.widen(self.shift);
+        self.enforce_bucket_limit();
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        self.widen(other.shift);
+        // Each bucket of `other` must fit into one bucket of `self`.
+        while self.shift < other.shift {
+            self.double_width();
+        }
         for bucket in other.buckets.values() {
             self.insert(*bucket);
         }
-        self.widen(self.shift);
+        self.enforce_bucket_limit();
     }
 
     /// The maximum event time before an event, if all are sorted by time and then by offset. `Timestamp::MIN` for the
@@ -63,13 +65,16 @@ impl EventTimeline {
         *bucket = TimeBucket { first: bucket.first.min(added.first), last: bucket.last.max(added.last) };
     }
 
-    /// Joins buckets until the shift is at least `shift`, and they are few enough.
-    fn widen(&mut self, shift: u32) {
-        while self.shift < shift || self.buckets.len() > BUCKETS_MAX {
-            self.shift += 1;
-            for bucket in std::mem::take(&mut self.buckets).into_values() {
-                self.insert(bucket);
-            }
+    fn enforce_bucket_limit(&mut self) {
+        while self.buckets.len() > BUCKETS_MAX {
+            self.double_width();
+        }
+    }
+
+    fn double_width(&mut self) {
+        self.shift += 1;
+        for bucket in std::mem::take(&mut self.buckets).into_values() {
+            self.insert(bucket);
         }
     }
 }

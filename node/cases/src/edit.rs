@@ -40,9 +40,9 @@ impl<'t> EditedText<'t> {
         let start = self.next_token(after_colon);
         // A block list may have the same indentation as its key, but the value that replaces it must be indented
         // further.
-        let is_list = matches!(entry.value.value, YamlValue::List(_)) && self.text[start..].starts_with('-');
+        let is_block_list = matches!(entry.value.value, YamlValue::List(_)) && self.text[start..].starts_with('-');
         let column = self.text[..start].chars().rev().take_while(|c| !LINE_BREAKS.contains(c)).count() + 1;
-        let indent = if is_list && column == entry.at.column { "  " } else { "" };
+        let indent = if is_block_list && column == entry.at.column { "  " } else { "" };
         let replaced = start..self.end(entry.value, start).max(start);
         self.edits.push(TextEdit { replaced, text: format!("{indent}{value}") });
     }
@@ -123,20 +123,18 @@ impl<'t> EditedText<'t> {
 
     /// The position after the last character of a value that begins at `start`.
     fn end(&self, node: &YamlNode, start: usize) -> usize {
-        let (last, [opening, closing]) = match &node.value {
-            YamlValue::Scalar(scalar) => {
-                return match scalar.style {
-                    YamlStyle::SingleQuoted => self.quoted_end(start, '\'', "''"),
-                    YamlStyle::DoubleQuoted => self.quoted_end(start, '"', "\\"),
-                    YamlStyle::Plain | YamlStyle::Block => {
-                        self.text[..self.position(scalar.end)].trim_ascii_end().len()
-                    }
-                };
-            }
-            YamlValue::List(items) => (items.last(), ['[', ']']),
-            YamlValue::Map(entries) => (entries.last().map(|(_, value)| value), ['{', '}']),
-        };
+        match &node.value {
+            YamlValue::Scalar(scalar) => match scalar.style {
+                YamlStyle::SingleQuoted => self.quoted_end(start, '\'', "''"),
+                YamlStyle::DoubleQuoted => self.quoted_end(start, '"', "\\"),
+                YamlStyle::Plain | YamlStyle::Block => self.text[..self.position(scalar.end)].trim_ascii_end().len(),
+            },
+            YamlValue::List(items) => self.collection_end(start, items.last(), '[', ']'),
+            YamlValue::Map(entries) => self.collection_end(start, entries.last().map(|(_, value)| value), '{', '}'),
+        }
+    }
 
+    fn collection_end(&self, start: usize, last: Option<&YamlNode>, opening: char, closing: char) -> usize {
         // A collection ends with its last item. In flow style, an optional comma and the closing bracket follow.
         let items_end = match last {
             Some(item) => self.end(item, self.position(item.at)),

@@ -85,15 +85,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
 
     let mut warnings = source.warnings.clone();
     let mut lines = CommentedLines::default();
-    lines.add("# yaml-language-server: $schema=schema.json");
-    lines.add(format!(
-        "# From a sample of {} records. For completion in editors, run `featuregrid schema > schema.json`.",
-        source.rows
-    ));
-    lines.add(format!("project: {}", scalar(name)));
-    lines.add("entities:");
-    let join_keys: Vec<String> = keys.iter().map(|key| scalar(&key.name)).collect();
-    lines.add(format!("  {}: {{ join_keys: [{}] }}", scalar(&entity), join_keys.join(", ")));
+    write_project_and_entity(source, name, &entity, &keys, &mut lines);
 
     write_source_settings(source, name, topic, &entity, &mut lines);
     write_fields(source, &mut lines, &mut warnings);
@@ -109,15 +101,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         lines.add(format!("    entity: {}", scalar(&entity)));
         lines.add(format!("    source: {}", scalar(name)));
         write_features(source, &mut lines);
-    }
-
-    if let Some(time) = time.filter(|time| time.present < source.expected_rows()) {
-        let label = time.column.sampled.label();
-        warnings.push(format!(
-            "{} of {} records have no time in `{label}`, and will be dead letters",
-            source.expected_rows() - time.present,
-            source.rows
-        ));
+        warnings.extend(missing_time_warning(time, source));
     }
 
     let example = |key: &&InferredField| {
@@ -142,6 +126,36 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         },
         warnings,
     }
+}
+
+fn write_project_and_entity(
+    source: &InferredSource,
+    name: &str,
+    entity: &str,
+    keys: &[&InferredField],
+    lines: &mut CommentedLines,
+) {
+    lines.add("# yaml-language-server: $schema=schema.json");
+    lines.add(format!(
+        "# From a sample of {} records. For completion in editors, run `featuregrid schema > schema.json`.",
+        source.rows
+    ));
+    lines.add(format!("project: {}", scalar(name)));
+    lines.add("entities:");
+    let join_keys: Vec<String> = keys.iter().map(|key| scalar(&key.name)).collect();
+    lines.add(format!("  {}: {{ join_keys: [{}] }}", scalar(entity), join_keys.join(", ")));
+}
+
+fn missing_time_warning(time: &InferredTime, source: &InferredSource) -> Option<String> {
+    if time.present >= source.expected_rows() {
+        return None;
+    }
+    let label = time.column.sampled.label();
+    Some(format!(
+        "{} of {} records have no time in `{label}`, and will be dead letters",
+        source.expected_rows() - time.present,
+        source.rows
+    ))
 }
 
 /// Begins the definition of the source or the table, up to its fields.
@@ -195,7 +209,9 @@ fn as_of_column(source: &InferredSource, keys: &[&InferredField]) -> Option<Stri
 fn entity_name<'n>(key: &'n InferredField, source: &'n str) -> &'n str {
     let name = key.name.as_str();
     let stem = if names::last_word(name) == "id" {
-        name[..name.rfind(['i', 'I']).unwrap_or(0)].trim_end_matches('_')
+        // The suffix may be spelled `_id`, `Id` or `ID`.
+        let suffix_start = name.rfind(['i', 'I']).unwrap_or(0);
+        name[..suffix_start].trim_end_matches('_')
     } else {
         name
     };
@@ -291,13 +307,14 @@ pub(crate) fn required_skew(source: &InferredSource) -> Option<(Span, String)> {
 /// default has that room.
 fn limit_for(observed: Span, default: Span) -> Option<Span> {
     const DAY: i64 = 86_400;
-    let seconds = 2 * whole_seconds(observed).0 / Span::seconds(1).0;
-    if Span::seconds(seconds) <= default {
+    let observed_seconds = whole_seconds(observed).0 / Span::seconds(1).0;
+    let needed_seconds = 2 * observed_seconds;
+    if Span::seconds(needed_seconds) <= default {
         return None;
     }
 
-    let short_limit = [300, 900, 3600, 6 * 3600].into_iter().find(|limit| *limit >= seconds);
-    let days_rounded_up = (seconds + DAY - 1) / DAY;
+    let short_limit = [300, 900, 3600, 6 * 3600].into_iter().find(|limit| *limit >= needed_seconds);
+    let days_rounded_up = (needed_seconds + DAY - 1) / DAY;
     Some(Span::seconds(short_limit.unwrap_or(days_rounded_up * DAY)))
 }
 

@@ -189,6 +189,12 @@ impl SelftestRun {
     /// Runs the create rounds and then the replace rounds. Returns `None` if the store times out.
     async fn run_rounds(&mut self) -> Option<SelftestReport> {
         let mut findings = SelftestReport::default();
+        self.run_create_rounds(&mut findings).await?;
+        self.run_replace_rounds(&mut findings).await?;
+        Some(findings)
+    }
+
+    async fn run_create_rounds(&mut self, findings: &mut SelftestReport) -> Option<()> {
         for round in 0..self.settings.rounds {
             let key = self.key(&round.to_string());
             let winners = self.race(&key, &PutCondition::Absent, round).await?;
@@ -197,7 +203,10 @@ impl SelftestRun {
             self.left.retain(|left| *left != key);
             self.remove(&key).await;
         }
+        Some(())
+    }
 
+    async fn run_replace_rounds(&mut self, findings: &mut SelftestReport) -> Option<()> {
         let key = self.key("etag");
         create(&*self.store, &key, b"begin"[..].into(), ROUND_TIMEOUT).await.ok()?;
         for round in 0..self.settings.rounds {
@@ -218,7 +227,7 @@ impl SelftestRun {
             }
             findings.etag.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
         }
-        Some(findings)
+        Some(())
     }
 
     /// A key unique to this run. Garbage collection deletes the object if this process dies first.

@@ -152,6 +152,28 @@ impl NodeConfig {
     /// # Errors
     /// Settings that contradict each other.
     pub fn of(effective: &EffectiveSettings) -> Result<Self, ConfigError> {
+        let mut config = Self::without_access(effective)?;
+
+        // Access control depends on the listen addresses.
+        let ports = [
+            Some(&config.listen),
+            config.feast.as_ref().map(|listen| &listen.address),
+            config.metrics.as_ref().map(|listen| &listen.address),
+        ];
+        config.access = access::access_settings(effective, ports)?;
+        let console_address = config.console.as_ref().map(|console| &console.address);
+        access::check_console(effective, config.access.as_ref().zip(console_address))?;
+
+        if config.brokers.is_none()
+            && let Some((name, origin)) = setting_that_needs_kafka(effective)
+        {
+            let why = format!("{origin}: {name} needs Kafka; set kafka.brokers (--brokers)");
+            return Err(ConfigError(vec![why]));
+        }
+        Ok(config)
+    }
+
+    fn without_access(effective: &EffectiveSettings) -> Result<Self, ConfigError> {
         let text = |name: &str| effective.get(name).map(str::to_owned);
         let listen = |name: &str| {
             let address = text(name).filter(|address| address != "off")?;
@@ -172,15 +194,9 @@ impl NodeConfig {
         let has_tls = effective.get("tls.ca").is_some();
         let is_console_on_by_default = !has_tls;
         let is_feast_on_by_default = !has_tls || effective.get("access.file").is_some();
-        let lines = |name| effective.get(name).unwrap_or_default().lines();
 
-        let mut config = Self {
-            definitions: text("node.definitions").map(|path| DefinitionInput {
-                paths: vec![path.into()],
-                assignments: lines("node.var").map(String::from).collect(),
-                variable_files: lines("node.vars").map(PathBuf::from).collect(),
-                is_only: effective.get("node.only") == Some("true"),
-            }),
+        Ok(Self {
+            definitions: definition_input(effective),
             data: text("node.data").map(PathBuf::from),
             ranges: ranges.ok_or_else(|| missing("node.ranges"))?,
             has_explicit_ranges: effective.origin("node.ranges") != SettingOrigin::Default,
@@ -218,7 +234,6 @@ impl NodeConfig {
                 Some("optional") => ClientCertificates::Optional,
                 _ => ClientCertificates::Required,
             },
-            // Set below, because it depends on the listen addresses.
             access: None,
             sinks: sinks::sink_settings(effective)?,
             schema_registry: registry_settings(effective)?,
@@ -230,24 +245,7 @@ impl NodeConfig {
                 Some(name) if name != "auto" => GroupName::Named(name.to_owned()),
                 _ => GroupName::OfProject,
             },
-        };
-
-        let ports = [
-            Some(&config.listen),
-            config.feast.as_ref().map(|listen| &listen.address),
-            config.metrics.as_ref().map(|listen| &listen.address),
-        ];
-        config.access = access::access_settings(effective, ports)?;
-        let console_address = config.console.as_ref().map(|console| &console.address);
-        access::check_console(effective, config.access.as_ref().zip(console_address))?;
-
-        if config.brokers.is_none()
-            && let Some((name, origin)) = setting_that_needs_kafka(effective)
-        {
-            let why = format!("{origin}: {name} needs Kafka; set kafka.brokers (--brokers)");
-            return Err(ConfigError(vec![why]));
-        }
-        Ok(config)
+        })
     }
 
     /// The object store of a node that keeps everything else in `data`.
@@ -256,6 +254,16 @@ impl NodeConfig {
         let place = self.store.clone().unwrap_or_else(|| StoreLocation::Folder(data.join(OBJECTS)));
         StoreSettings { location: place, s3: self.bucket.clone(), prices: self.prices }
     }
+}
+
+fn definition_input(effective: &EffectiveSettings) -> Option<DefinitionInput> {
+    let lines = |name| effective.get(name).unwrap_or_default().lines();
+    effective.get("node.definitions").map(|path| DefinitionInput {
+        paths: vec![path.into()],
+        assignments: lines("node.var").map(String::from).collect(),
+        variable_files: lines("node.vars").map(PathBuf::from).collect(),
+        is_only: effective.get("node.only") == Some("true"),
+    })
 }
 
 /// The name and the origin of a setting that is set and only makes sense with Kafka.

@@ -1,12 +1,14 @@
-//! Runs the loaders of tables (`docs/internals/protocols.md`, section T). `featuregrid_actors::tables` has the
-//! decisions.
+//! Starts and stops this node's table loaders, and answers other nodes' requests about them.
 //!
-//! A `loader` copies the source of a table to its *table log* in the object store, and does its I/O through `ports` and
-//! `logged_rows`. The loader runs on the node that owns the key range to which the table's name hashes. During a
-//! backfill, a table is *staged*: its loader reads the source under the new definitions, and these rows are served only
-//! after the switch to those definitions. `staging.is_served` tells a changed table from a new one.
+//! A *loader* copies the source of a table to its *table log* in the object store. The loader runs on the node that
+//! owns the key range to which the table's name hashes (`docs/internals/protocols.md`, section T).
 //!
-//! `commands` answers `featuregrid tables` for the whole cluster, and `holds` pauses loaders for an erasure.
+//! A backfill prepares a *target* plan while the cluster still serves the active one. Meanwhile a new or changed table
+//! is *staged*: its loader uses the target plan, and the loaded rows stay hidden until the cluster switches to that
+//! plan.
+//!
+//! `commands` answers `featuregrid tables` for the whole cluster, and `holds` pauses loaders for an erasure. `ports`
+//! and `logged_rows` do the I/O of `loader`.
 
 mod commands;
 mod holds;
@@ -122,28 +124,18 @@ impl NodeTables {
 
     /// Starts the loaders that this node should run, and stops the others. If the loader of a staged table has refused
     /// its source, returns the reason, which fails the backfill.
-    fn run_loaders(&self, served: &Plan) -> Option<QuotingMessage> {
+    fn run_loaders(&self, active: &Plan) -> Option<QuotingMessage> {
         let mut loaders = self.loaders.lock();
         loaders.retain(|_, loader| loader.continues(&self.services));
 
         let mut refusal = None;
-        for (_, table) in served.loaded_tables() {
-            let staging = self.staging(served, table);
+        for (_, table) in active.loaded_tables() {
+            let staging = self.staging(active, table);
             // A loader is replaced when the staging of its table begins or ends.
             if loaders.get(&table.source).is_none_or(|loader| loader.staging() != staging) {
                 loaders.remove(&table.source);
-                // A staged table is loaded under the backfill's target plan.
-                let loading_plan: &Plan = match served.backfill() {
-                    Some(backfill) if staging.is_some() => &backfill.target,
-                    _ => served,
-                };
-                let definition = loading_plan.view(&table.name).unwrap_or(table);
-                let log = || self.services.segment_logs.of(definition.source);
-                // No loader starts if another node is responsible for the table.
-                let started =
-                    RunningLoader::start(&self.services, log, served.index, loading_plan, definition, staging);
-                if let Some(loader) = started {
-                    loaders.insert(definition.source, loader);
+                if let Some((source, loader)) = self.start_loader(active, table, staging) {
+                    loaders.insert(source, loader);
                 }
             }
 
@@ -151,11 +143,28 @@ impl NodeTables {
                 && let Some(loader) = loaders.get(&table.source)
                 && let Some(Err(LoadError::Refused(why))) = loader.status().outcome
             {
-                let source = served.source_of(table);
+                let source = active.source_of(table);
                 refusal = Some(why.context(format_args!("{} `{}`", source.noun(), source.name)));
             }
         }
         refusal
+    }
+
+    /// Returns `None` if another node is responsible for the table.
+    fn start_loader(
+        &self,
+        active: &Plan,
+        table: &ViewPlan,
+        staging: Option<TableStaging>,
+    ) -> Option<(SourceId, RunningLoader)> {
+        let loading_plan: &Plan = match active.backfill() {
+            Some(backfill) if staging.is_some() => &backfill.target,
+            _ => active,
+        };
+        let definition = loading_plan.view(&table.name).unwrap_or(table);
+        let log = || self.services.segment_logs.of(definition.source);
+        let loader = RunningLoader::start(&self.services, log, active.index, loading_plan, definition, staging)?;
+        Some((definition.source, loader))
     }
 
     /// Returns the staged load of a table, if it is due.
@@ -166,8 +175,8 @@ impl NodeTables {
     /// - The backfill looks up the table's rows.
     /// - The backfill has read all past events.
     /// - The table log shows that the staging has already begun.
-    fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
-        TableStaging::of(served, &table.name).filter(|staging| {
+    fn staging(&self, active: &Plan, table: &ViewPlan) -> Option<TableStaging> {
+        TableStaging::of(active, &table.name).filter(|staging| {
             let has_begun = || self.services.segment_logs.of(table.source).stage(staging.index).is_some();
             // `fills` lists the derived sources whose lookups the backfill computes for past events. This happens
             // before the events are read, and needs the new rows.
@@ -177,8 +186,9 @@ impl NodeTables {
                     .keys()
                     .any(|source| backfill.target.derivations().looked_up(*source).any(|view| view.id == table.id))
             };
-            !staging.is_served
-                || served.backfill().is_some_and(is_looked_up)
+            let is_new_table = !staging.is_served;
+            is_new_table
+                || active.backfill().is_some_and(is_looked_up)
                 || self.backfills.has_read(staging.index)
                 || has_begun()
         })
@@ -190,9 +200,16 @@ impl NodeTables {
                 self.statuses().into_iter().chain(self.derived_statuses.lock().values().cloned()).collect(),
             ),
             TableRequest::Load(table, mode) => {
-                // The staged rows of a served table are not visible yet, so the caller asks again until the switch.
-                let serves = |loader: &&RunningLoader| loader.staging().is_none_or(|staging| !staging.is_served);
-                let Some(loaded) = self.loaders.lock().get(&table).filter(serves).map(|loader| loader.request(mode))
+                // While a served table is staged, a load would not change what readers see. The caller gets `Unable`,
+                // and asks again until the switch.
+                let stages_served_table =
+                    |loader: &RunningLoader| loader.staging().is_some_and(|staging| staging.is_served);
+                let Some(loaded) = self
+                    .loaders
+                    .lock()
+                    .get(&table)
+                    .filter(|loader| !stages_served_table(loader))
+                    .map(|loader| loader.request(mode))
                 else {
                     return TableReply::Unable;
                 };

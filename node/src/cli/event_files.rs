@@ -69,14 +69,14 @@ enum OrderArgument {
 }
 
 impl EventFileArguments {
-    pub(super) fn options(&self, plan: &Plan, known: TrainingMode) -> anyhow::Result<TrainingOptions> {
+    pub(super) fn options(&self, plan: &Plan, mode: TrainingMode) -> anyhow::Result<TrainingOptions> {
         let order = self.order.map(|order| match order {
             OrderArgument::Time => EventOrder::Time,
             OrderArgument::Arrival => EventOrder::Arrival,
         });
         let registry = self.format.registry(plan)?;
         Ok(TrainingOptions {
-            known,
+            known: mode,
             order,
             memory: memory_budget(self.memory),
             threads: self.threads.map_or_else(cores, usize::from),
@@ -130,6 +130,7 @@ impl FileFormatArguments {
             flag: "--schema-registry",
             value,
         });
+        // Without a path, the configuration file is the one that FEATUREGRID_CONFIG names.
         let settings = effective(None, flag.as_slice())?;
         registry_settings(&settings)?.map(RegistryClient::new).transpose()
     }

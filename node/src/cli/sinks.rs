@@ -183,7 +183,9 @@ async fn verify(
 
     let mut dead = Vec::new();
     let filter = v1::SinkDeadLetterFilter { sink: name, ..Default::default() };
-    dead_letters::for_each(client, filter, u64::MAX, |undelivered| {
+    let no_limit = u64::MAX;
+    dead_letters::for_each(client, filter, no_limit, |undelivered| {
+        // The check needs to know which records were not delivered, but not their content.
         dead.push(v1::UndeliveredRecord { record: String::new(), ..undelivered })
     })
     .await?;

@@ -135,12 +135,8 @@ async fn sync_and_show(
         request.set_timeout(left.min(CALL_TIMEOUT));
         let summary = match client.sync_table(request).await {
             Ok(reply) => reply.into_inner(),
+            Err(status) if !is_timeout(&status) => return Err(needing("tables")(status).into()),
             Err(status) => {
-                // The client reports its own timeout as a cancellation.
-                let is_timeout = matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
-                if !is_timeout {
-                    return Err(needing("tables")(status).into());
-                }
                 if left <= CALL_TIMEOUT {
                     remark!("the wait has ended: {}", status.message());
                     return Ok(ExitCode::from(WAIT_ENDED));
@@ -171,13 +167,22 @@ async fn sync_and_show(
 
         show(std::slice::from_ref(&summary), output);
         if must_prune && output != OutputFormat::Json {
-            match summary.last_load {
-                Some(load) if is_first_call => say!("{}: {} rows were withdrawn", sync.table, load.deleted),
-                // After several calls, the last load may not be the one that has withdrawn the rows.
-                _ => say!("{}: {} stale rows remain", sync.table, summary.stale_rows),
-            }
+            show_pruned(&sync.table, &summary, is_first_call);
         }
         return Ok(ExitCode::SUCCESS);
+    }
+}
+
+/// The client reports its own timeout as a cancellation.
+fn is_timeout(status: &tonic::Status) -> bool {
+    matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
+}
+
+fn show_pruned(name: &str, summary: &v1::TableSummary, took_one_call: bool) {
+    match summary.last_load {
+        Some(load) if took_one_call => say!("{}: {} rows were withdrawn", name, load.deleted),
+        // After several calls, the last load may not be the one that has withdrawn the rows.
+        _ => say!("{}: {} stale rows remain", name, summary.stale_rows),
     }
 }
 

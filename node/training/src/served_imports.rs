@@ -67,6 +67,7 @@ impl OtherImportCause {
 #[derive(Debug, Default)]
 pub(crate) struct ServedImports {
     pub(crate) passes: Vec<ImportPass>,
+    /// The number of rows that get no pass although they may need one, by cause.
     pub(crate) other_imports: BTreeMap<OtherImportCause, usize>,
 }
 
@@ -109,21 +110,22 @@ impl ServedImports {
         let reads = spine.reads(plan);
         let mut groups: BTreeMap<BTreeMap<SourceId, ControlIndex>, Vec<usize>> = BTreeMap::new();
         for (number, (row, index)) in spine.rows.iter().zip(spine.control_indexes()).enumerate() {
-            let mut tokens = reads.iter().filter_map(|(read, view)| {
+            // A row reads several views. Each read with a token yields the view's source, its stages and the token.
+            let mut served_reads = reads.iter().filter_map(|(read, view)| {
                 let (_, VisibilityCutoff::Token(token)) = row.query(*read)? else { return None };
                 let source = plan.views[*view].source;
                 Some((source, &stages_by_source[usize::from(source.0)], token))
             });
             let Some(index) = index.filter(|index| history.plan(*index).is_some()) else {
                 // Without a known index, only the offsets can show that the last import may have come after the read.
-                if tokens.any(|(source, stages, token)| stages.may_follow(token, source)) {
+                if served_reads.any(|(source, stages, token)| stages.may_follow(token, source)) {
                     self.count(OtherImportCause::NoControlIndex, 1);
                 }
                 continue;
             };
 
             let mut entries = BTreeMap::new();
-            for (source, stages, _) in tokens {
+            for (source, stages, _) in served_reads {
                 if let Some(entry) = last_entry_with_import(history, stages, index) {
                     entries.insert(source, entry);
                 }
@@ -172,19 +174,28 @@ impl ImportPass {
                 return Ok(false);
             }
 
-            // A derived source uses the import of its parent, which `import_name` names.
-            let imported = earlier.sources.id_of(source.import_name()).and_then(|id| earlier.source(id));
-            let Some(imported) = imported else { continue };
-            let import = match runtime.block_on(open_import(&**store, imported)) {
-                Ok(Some(import)) => import,
-                Ok(None) => continue,
-                Err(PastError::Damaged(_)) => return Ok(false),
-                Err(error) => return Err(error),
-            };
-            if !import.index.files.iter().all(|file| stored.contains(&import.key(file))) {
+            if !are_import_files_stored(earlier, source.import_name(), reader, stored)? {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+}
+
+/// Whether `stored` has all files that a source had imported under the `earlier` plan. True if there was no import. For
+/// a derived source, `import_name` is the name of its parent.
+fn are_import_files_stored(
+    earlier: &Plan,
+    import_name: &str,
+    reader: &HistoryReader,
+    stored: &BTreeSet<ObjectKey>,
+) -> Result<bool, PastError> {
+    let Some(source) = earlier.sources.id_of(import_name).and_then(|id| earlier.source(id)) else { return Ok(true) };
+    let (store, runtime) = reader.store();
+    match runtime.block_on(open_import(&**store, source)) {
+        Ok(Some(import)) => Ok(import.index.files.iter().all(|file| stored.contains(&import.key(file)))),
+        Ok(None) => Ok(true),
+        Err(PastError::Damaged(_)) => Ok(false),
+        Err(error) => Err(error),
     }
 }

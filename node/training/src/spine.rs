@@ -178,21 +178,25 @@ impl Spine {
             return Ok(spine);
         }
 
-        // The rows may be saved replies of `get -o json`.
-        let is_reply =
+        let is_saved_reply =
             requested_time == AS_OF && spine.column(AS_OF).is_none() && spine.column(EFFECTIVE_INSTANT).is_some();
-        let time = if is_reply { EFFECTIVE_INSTANT } else { requested_time };
-        if is_reply {
-            for column in spine.columns.iter_mut().filter(|column| SERVED_RESULTS.contains(&&*column.name)) {
-                column.name.insert_str(0, "served_");
-            }
+        if is_saved_reply {
+            spine.rename_served_results();
         }
 
+        let time = if is_saved_reply { EFFECTIVE_INSTANT } else { requested_time };
         spine.rows = spine.parse_rows(plan, time, has_cutoffs, &mut budget)?;
         let declared = plan.reads().readable_views().flat_map(ReadableView::request);
         spine.local_times = declared.filter(|value| spine.has_local_times(value)).cloned().collect();
         spine.bytes = budget.given - budget.left;
         Ok(spine)
+    }
+
+    /// For a spine of saved replies of `get -o json`, renames the columns that collide with the output.
+    fn rename_served_results(&mut self) {
+        for column in self.columns.iter_mut().filter(|column| SERVED_RESULTS.contains(&&*column.name)) {
+            column.name.insert_str(0, "served_");
+        }
     }
 
     /// Parses the evaluation time of each row from the column named `time`, and the row's cutoff.
@@ -269,7 +273,8 @@ impl Spine {
         Ok(self)
     }
 
-    /// The results of the output, in its order.
+    /// The results of the output, in its order: those that the selection lists one by one (`ordered`), or else all
+    /// results of the output's views.
     pub(crate) fn results(&self, plan: &Plan) -> Vec<ServiceResult> {
         let of_views = || self.outputs(plan).into_iter().flat_map(|view| plan.reads().results_of_view(view)).collect();
         self.selected.ordered.clone().unwrap_or_else(of_views)

@@ -100,13 +100,15 @@ impl ErasableKey {
 }
 
 impl KeyVersion {
+    /// Compiles a key for events of the current `source`. The key's slots are those of the definition that declared it,
+    /// which is `former` if set. Each slot is therefore mapped to the field or lookup that has the same value today.
     fn new(named: &NamedKey, former: Option<&Arc<SourcePlan>>, source: &SourcePlan) -> Self {
-        let definition = former.map_or(source, |former| former);
+        let declared_in = former.map_or(source, |former| former);
         let lookup_at =
-            |slot| definition.derived().and_then(|derived| Some(derived.inputs[derived.input_at(slot)?].id));
+            |slot| declared_in.derived().and_then(|derived| Some(derived.inputs[derived.input_at(slot)?].id));
         let origin = |slot: FieldSlot| match lookup_at(slot) {
             Some(id) => Some(InputOrigin::Lookup(id)),
-            None => source.slot_like(&definition.fields[slot]).map(InputOrigin::Field),
+            None => source.slot_like(&declared_in.fields[slot]).map(InputOrigin::Field),
         };
 
         let mut inputs = ExpressionInputs::default();
@@ -190,9 +192,10 @@ impl ErasureFilter {
     pub(in crate::decode) fn new(plan: &Plan, id: SourceId, uses_declared: bool) -> Option<Box<Self>> {
         let source = plan.source(id)?;
 
-        let current = &source.past.keys;
+        // `past.keys` holds the current keys together with their earlier versions.
+        let key_history = &source.past.keys;
         let declared = uses_declared
-            .then(|| compile_keys(plan, source, &current.declared, None, &current.fallbacks, &EVERY_ERASURE));
+            .then(|| compile_keys(plan, source, &key_history.declared, None, &key_history.fallbacks, &EVERY_ERASURE));
         let former = plan
             .sources
             .former_keys(id)

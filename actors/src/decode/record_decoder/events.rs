@@ -1,8 +1,12 @@
 //! Classifies the records of an event source or a derived source. Only these records can be late.
 //!
-//! To *classify* a record is to decide its outcome, and to add its rows to the current batch (`chunk`). A *derived*
-//! source adds looked-up values to the events of another source. The *remains* of an erased record are its event times.
-//! With `explode`, a record has several events, numbered from 0.
+//! To *classify* a record is to decide its outcome, and to add its rows to the current batch (`chunk`). Normally the
+//! record's fields are extracted, its time is checked, and it is *projected* into one row for each matching view. There
+//! are three special cases:
+//!
+//! - A *derived* source adds looked-up values to the fields.
+//! - With `explode`, a record has several events, numbered from 0.
+//! - A record of an erased key is reduced to its *remains*, which are its event times.
 
 use featuregrid_protocol::table_log::TimeRange;
 use featuregrid_protocol::time::Timestamp;
@@ -125,8 +129,8 @@ impl EventClassifier<'_> {
         }
     }
 
-    /// Adds the rows of an accepted event. If an approximate lookup chose the entity, the event may belong to another
-    /// one, which is counted as a *doubt*. `row` is the number of the event in an exploded record.
+    /// Adds the rows of an accepted event. `max_before` is the partition's maximum event time before the record, and
+    /// `row` the number of the event in an exploded record.
     #[inline(always)]
     pub(super) fn project(
         &mut self,
@@ -136,6 +140,7 @@ impl EventClassifier<'_> {
         row: Option<usize>,
     ) -> RecordOutcome {
         if let Some(lookups) = &self.lookups {
+            // If the key comes from an approximate lookup, the event may belong to another entity. This is a *doubt*.
             lookups.count_doubts(row.unwrap_or(0), ts, &mut self.chunk.open.deltas);
         }
         self.chunk.project(event, ts, max_before, row)

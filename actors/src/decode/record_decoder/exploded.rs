@@ -9,9 +9,11 @@
 use featuregrid_protocol::limits::{RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::time::Timestamp;
 
 use super::events::EventClassifier;
 use crate::decode::explode::ExplodedRows;
+use crate::decode::field::DecodedField;
 use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 
 impl EventClassifier<'_> {
@@ -27,18 +29,8 @@ impl EventClassifier<'_> {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }
 
-        // First pass: check the event times of all rows.
         let mut fields = Vec::new();
-        let mut times = Vec::with_capacity(rows.len());
-        for row in 0..rows.len() {
-            rows.load(row, &mut fields);
-            // Add the fields that come from outside the payload, such as the record's key.
-            self.reader.extractor.complete(record, &mut fields);
-            match self.reader.event_time(&fields) {
-                Some(ts) => times.push(ts),
-                None => return self.chunk.without_time(&fields),
-            }
-        }
+        let Some(times) = self.row_times(record, rows, &mut fields) else { return self.chunk.without_time(&fields) };
 
         let Some((&oldest, &newest)) = times.iter().min().zip(times.iter().max()) else {
             return RecordOutcome::Unmatched;
@@ -57,7 +49,7 @@ impl EventClassifier<'_> {
             }
         };
 
-        // Second pass: project the rows, and roll back if they become too large.
+        // Project the rows. Save the state of the output first, to roll back if the output becomes too large.
         let counters_before = self.chunk.open.views.clone();
         let output_rows_before = self.chunk.open.rows.len();
         let triggers_before = self.chunk.triggers.as_ref().map_or(0, |triggers| triggers.rows.len());
@@ -92,6 +84,24 @@ impl EventClassifier<'_> {
             0 => RecordOutcome::Unmatched,
             output_rows => RecordOutcome::Routed(output_rows),
         }
+    }
+
+    /// The event time of each row. Returns `None` at the first row without one, and leaves that row in `fields`.
+    #[inline]
+    fn row_times<'r>(
+        &self,
+        record: &RawRecord<'r>,
+        rows: &'r ExplodedRows<'_>,
+        fields: &mut Vec<DecodedField<'r>>,
+    ) -> Option<Vec<Timestamp>> {
+        let mut times = Vec::with_capacity(rows.len());
+        for row in 0..rows.len() {
+            rows.load(row, fields);
+            // Add the fields that come from outside the payload, such as the record's key.
+            self.reader.extractor.complete(record, fields);
+            times.push(self.reader.event_time(fields)?);
+        }
+        Some(times)
     }
 }
 

@@ -4,8 +4,9 @@
 //! for some key ranges. Ranges at the same position form a group with one subscription, whose id is a *generation*. Any
 //! change to a group's set of ranges creates a new generation.
 //!
-//! The node's main group is the *frontier*, and `shared` is its generation. `join_equals` merges the groups at the
-//! frontier's offset, and subscribes for the result. `reconcile` also makes a group wait for one that is close behind.
+//! The node's main group is the *frontier*, and the field `shared` has its generation. Other groups merge into the
+//! frontier when they are at its offset (`join_equals`). To let that happen, `reconcile` makes a group wait for one
+//! that is close behind.
 
 use std::sync::Arc;
 
@@ -34,7 +35,8 @@ impl FeedReceiver {
         self.add_ranges(now, &RangeSet::from_iter([range]), position, out);
     }
 
-    /// Follows `set` from one common `position` on: one group, hence one replay, for all of it.
+    /// Follows `set` from one common `position` on. The ranges form one group, so the reader re-reads any older records
+    /// for all of them together.
     pub fn add_ranges(
         &mut self,
         now: Timestamp,
@@ -124,6 +126,7 @@ impl FeedReceiver {
         None
     }
 
+    /// The reader has accepted a subscription, which counts as a sign that the reader is alive.
     fn on_included(&mut self, now: Timestamp, answer: &SubscriptionAccepted) {
         if let Some(group) = self.groups.get_mut(&answer.generation) {
             group.last_received = Some(now);

@@ -1,4 +1,7 @@
 //! Records in Avro. Every column is optional, so adding and removing columns is compatible in both directions.
+//!
+//! Avro writes an array or a map as a series of *blocks*, each a count followed by that many items. An empty block ends
+//! the series.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::ResultType;
@@ -26,7 +29,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
     let fields = sink.columns().iter().map(|column| {
         let avro_type = match column.of {
             ResultType::Scalar(value_type) => scalar(value_type),
-            // Only a native list may have null items.
+            // The lists of older operators are not "native": they have no null items, and retain their original schema.
             ResultType::List(list) if list.is_native => {
                 json!({ "type": "array", "items": ["null", scalar(list.item)] })
             }

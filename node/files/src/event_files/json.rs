@@ -39,15 +39,7 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     } else {
         AddedMembers::new(&file, &first_members, is_tabular, feed)?
     };
-    // Whether the payloads must be decoded as JSON rather than in the source's format.
-    let is_json = match file.source.format {
-        RecordFormat::Text => false,
-        // kcat prints Avro as JSON if it has the registry.
-        _ if has_log_records => member(&first_members, "payload").is_some_and(|payload| payload.starts_with('{')),
-        // For a CSV source, the lines are either JSON objects or raw CSV records, which have no members.
-        RecordFormat::Csv(_) => !first_members.is_empty(),
-        RecordFormat::Json | RecordFormat::Binary(_) => true,
-    };
+    let is_json = are_payloads_json(&file.source.format, has_log_records, &first_members);
     // A producer that sends the file line by line also sends its byte order mark. So the mark is restored, and the
     // source's `reading` setting decides its effect, as in a topic.
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !has_log_records;
@@ -62,6 +54,20 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
         filled?;
     }
     Ok(())
+}
+
+/// Whether the payloads must be decoded as JSON rather than in the source's `format`, judged by the first row.
+fn are_payloads_json(format: &RecordFormat, has_log_records: bool, first_members: &JsonMembers<'_>) -> bool {
+    if matches!(format, RecordFormat::Text) {
+        return false;
+    }
+    if has_log_records {
+        // kcat prints Avro as JSON if it has the registry.
+        return member(first_members, "payload").is_some_and(|payload| payload.starts_with('{'));
+    }
+    // For a CSV source, the lines are either JSON objects or raw CSV records, which have no members.
+    let is_raw_csv = matches!(format, RecordFormat::Csv(_)) && first_members.is_empty();
+    !is_raw_csv
 }
 
 /// Sends JSON payloads in blocks. The caller has already converted the rows of a table source's file to them.

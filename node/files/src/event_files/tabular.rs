@@ -120,7 +120,8 @@ impl TableBlock<'_> {
     /// Passes rows to `visitor`, in a form that depends on the file:
     ///
     /// - A file with a payload column yields records, which the visitor must decode.
-    /// - A file with a list column to explode yields records too, whose JSON payloads are built from the columns.
+    /// - A source may *explode* a list into one event per item. A file with that list as a column yields records
+    ///   too, whose JSON payloads are built from the columns.
     /// - Any other file yields events, whose fields are read directly from their columns.
     pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
         // `places` has the column of each field, and is empty if the rows have payloads. `log` has the columns with
@@ -139,8 +140,8 @@ impl TableBlock<'_> {
                 record.set_from(*part, &columns[*column], index).with_context(|| at.to_string())?;
             }
 
-            // A record can be *exploded* into one event per list item. A history file then has one row per event, and
-            // only the first has the payload.
+            // A file of the event history has one row for each event of an exploded record, numbered in the column
+            // `row_number`. Row 0 has the payload with all these events, so the other rows are skipped.
             let is_further_row = |column: usize| matches!(columns[column].cell(index), TableCell::Int(1..));
             if record.payload.is_none() && row_number.is_some_and(is_further_row) {
                 continue;
@@ -158,10 +159,7 @@ impl TableBlock<'_> {
                 continue;
             }
 
-            if let Some(name) = &record.source
-                && let Some(named_source) = file.plan.sources.id_of(name)
-                && named_source != file.id
-            {
+            if names_other_source(&record, file) {
                 bail!("{at}: the row is of another source than its file; write one file for each, as SOURCE=FILE");
             }
 
@@ -181,4 +179,8 @@ impl TableBlock<'_> {
         }
         Ok(())
     }
+}
+
+fn names_other_source(record: &FileRecord<'_>, file: &EventFile<'_>) -> bool {
+    record.source.as_ref().and_then(|name| file.plan.sources.id_of(name)).is_some_and(|named| named != file.id)
 }

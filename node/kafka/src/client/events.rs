@@ -1,4 +1,8 @@
-//! The list of live handles, and the thread that serves the event queues of those that are not polled otherwise.
+//! A background thread that maintains all Kafka clients of the process.
+//!
+//! Each librdkafka client (a *handle*) queues log lines, statistics and errors as *events*, without a bound. An owner
+//! that polls for records or delivery reports drains that queue too. This thread drains the queues of the other
+//! clients, and refreshes the credentials of all.
 //!
 //! Soundness: a queue is used only while its handle is borrowed, and texts only before their event is destroyed.
 
@@ -29,12 +33,13 @@ static THREAD: LazyLock<io::Result<ThreadHandle>> = LazyLock::new(|| tasks::spaw
 
 struct LiveClient {
     handle: Arc<dyn ClientHandle>,
+    /// Which thread drains the client's events.
     server: QueueServer,
     credentials: CredentialFeed,
     bootstrap_servers: CString,
 }
 
-/// An entry of the list, removed on drop.
+/// An entry of `CLIENTS`, removed on drop.
 pub(super) struct ClientRegistration(u64);
 
 impl ClientRegistration {
@@ -79,8 +84,8 @@ impl LiveClient {
     fn visit(&mut self) {
         self.credentials.update(&*self.handle);
         bootstrap::repeat_after_loss(&*self.handle, &self.bootstrap_servers);
-        // The queue of such a handle is drained by the thread that polls it.
-        if self.server == QueueServer::Owner {
+        let is_drained_by_owner = self.server == QueueServer::Owner;
+        if is_drained_by_owner {
             return;
         }
 

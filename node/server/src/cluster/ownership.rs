@@ -1,21 +1,19 @@
-//! The ownership task: a thread that runs the range controller, a state machine without I/O, and performs the actions
-//! (*effects*) that it requests. Sections B, C and F of docs/internals/protocols.md specify the controller.
+//! Starts the ownership task, and provides the handle through which other threads use it. The task is a thread that
+//! decides which keys this node may write snapshots for (docs/internals/protocols.md, sections B, C and F).
 //!
 //! Keys are hashed into *ranges*. Each range has a *manifest* in the object store, which names its owner and its
-//! snapshot. An *incarnation* (one run of a node's process) may write for its ranges only while it holds a valid
-//! *lease*.
+//! snapshot. The owner is an *incarnation*, one run of a node's process. An incarnation may write only while it holds a
+//! valid *lease*.
 //!
-//! The *control log* is the numbered sequence of definition changes. To *activate* an entry is to put it in force on
-//! all nodes at the same log offsets. An *idle* range has no new rows since its snapshot, so its newer offsets are
-//! recorded in the lease instead of a new manifest.
+//! The task goes through three phases:
 //!
-//! Before any record is read, the task acquires the lease, reads the control log and activates changed definitions. It
-//! then claims ranges once their previous owners can no longer act, renews the lease while readers, shards and disk
-//! make progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so
-//! a slow one delays no other.
+//! 1. Before any record is read, it acquires the lease, and reads the *control log*, the numbered changes of the
+//!    definitions. If the definitions have changed, it *activates* them: puts them in force on all nodes at the same
+//!    offsets.
+//! 2. While the node runs, it claims ranges, commits and restores snapshots, and renews the lease.
+//! 3. When `OwnershipTask` is dropped, it releases the lease.
 //!
-//! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending
-//! definitions change, `store_requests` runs requests, and `start_file` decides whether a start applies its file.
+//! A state machine makes the decisions, and `event_loop` performs the actions (*effects*) that it requests.
 
 mod pending_apply;
 mod cluster_view;
@@ -431,8 +429,8 @@ impl OwnershipHandle {
         result.await.unwrap_or(Err(SnapshotCommitError::Ended))
     }
 
-    /// Advances the offsets of idle ranges in one batch, as part of the next lease renewal. Returns the ranges that
-    /// advanced.
+    /// Advances the offsets of *idle* ranges, which have no new rows since their snapshots. The offsets are recorded
+    /// with the next lease renewal instead of in new manifests. Returns the ranges that advanced.
     pub async fn advance_idle(
         &self,
         positions: Vec<(RangeId, PartitionPositions)>,
@@ -473,25 +471,23 @@ pub async fn start(
     settings.cluster_view.attach(ownership.clone());
 
     let thread = tasks::spawn_thread_once(TaskKind::Lease, move |_| {
-        let began = OwnershipEventLoop::start(store, received, published, settings);
-        let mut event_loop = match began {
-            Ok((event_loop, started)) => {
+        match OwnershipEventLoop::start(store, received, published, settings) {
+            Ok((mut event_loop, started)) => {
                 // A caller that gave up has dropped the task, which also sends `Stop`.
                 let _ = started_sender.send(Ok(started));
-                event_loop
+                event_loop.run(&thread_check);
+                event_loop.release_lease();
             }
             Err(error) => {
                 let _ = started_sender.send(Err(error));
-                return;
             }
-        };
-        event_loop.run(&thread_check);
-        event_loop.release_lease();
+        }
     })?;
 
     let ownership_task = OwnershipTask { ownership, liveness_check, thread };
     match started_receiver.await {
         Ok(started) => Ok((started?, ownership_task)),
+        // The thread has panicked before it could answer, which ends the node. Report the reason.
         Err(_) => Err(std::io::Error::other(tasks::fatal_failure().await).into()),
     }
 }

@@ -10,6 +10,10 @@
 //! An *incarnation* is one run of a node's process. A member's *intent* tells whether it stays in the cluster, pauses
 //! for a restart, or leaves. The *feed* carries decoded rows from the node that reads a partition to the nodes that
 //! need them. A key range is *held* by every node that serves it, and *owned* by the one that writes its snapshots.
+//!
+//! A node starts in this order: `listen` binds the port, `join` starts the gossip, and *discovery* waits to hear from
+//! the other members. Members also record *leases* in the object store, from which a starting node learns whom to
+//! expect.
 
 mod read_client;
 mod membership;
@@ -104,12 +108,14 @@ pub struct ClusterSettings {
 #[derive(Clone, Debug, Default)]
 struct ServingState {
     serves: bool,
+    /// Where clients send reads.
     address: String,
 }
 
 pub struct ClusterMembers {
     settings: ClusterSettings,
     name: String,
+    /// Where other nodes reach this one.
     address: SocketAddr,
     keyring: Arc<ClusterKeyring>,
     membership: Arc<Membership>,
@@ -441,14 +447,16 @@ impl ClusterView for ClusterMembers {
         self.send_heartbeat(*me);
 
         let waited = Span::millis(since.elapsed().as_millis() as i64);
-        // A serving peer that stays knows all members, so finding one ends the wait for the others.
         let has_lasting_peer =
             self.all().iter().any(|peer| peer.serves && peer.is_up() && peer.member.intent == MemberIntent::Stay);
+
+        // First wait for the heartbeats of the members that gossip has found.
         let has_heard_enough = self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT;
         if !has_heard_enough {
             return false;
         }
-        // Even after the timeout, the leases in the store may show members that have not been heard yet.
+        // Then wait, up to a separate time limit, for members that only the leases show. A lasting peer ends this
+        // second wait, because such a peer knows all members.
         !self.awaited.lock().are_missing(waited, &self.members(), has_lasting_peer)
     }
 
@@ -496,6 +504,7 @@ impl RemoteReads for ClusterMembers {
         self.membership.holders(range)
     }
 
+    /// The other nodes that are assigned the range. Unlike `holders`, this includes nodes that do not serve it yet.
     fn placed(&self, range: RangeId) -> Vec<NodeId> {
         let placement = self.ownership.get().map(OwnershipHandle::placement).unwrap_or_default();
         placement.replicas(range).iter().copied().filter(|node| *node != self.node()).collect()

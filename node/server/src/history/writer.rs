@@ -27,7 +27,7 @@ use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadCancellation, Th
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::history::HistoryLink;
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RecordFingerprint};
@@ -221,8 +221,8 @@ impl HistoryWriter {
 
     /// Writes the history without waiting for the interval to end, until it is complete up to the time of this call.
     pub async fn complete(&self) {
-        let now = Some(clock::wall());
-        while *self.counters.complete_until.lock() < now {
+        let now = clock::wall();
+        while self.counters.complete_until.lock().is_none_or(|until| until < now) {
             tokio::time::sleep(FLUSH_DELAY).await;
             let round_ended = self.counters.round_ended.notified();
             self.flush_now();
@@ -448,7 +448,6 @@ impl WriterThread<'_> {
         partition: PartitionId,
         visibility: &VisibilityTracker,
     ) -> Result<bool, EventHistoryError> {
-        let context = Arc::clone(&self.context);
         // Move the chain's end past the files that are stored already, which another node may have appended.
         self.runtime.block_on(chain.follow())?;
         if visibility.next() <= chain.end().next || !self.may_write(partition) {
@@ -465,24 +464,29 @@ impl WriterThread<'_> {
         let bytes = file.bytes.len() as u64;
         let is_appended = self.runtime.block_on(chain.append(file))?;
         if is_appended {
-            let count = |counter: &AtomicU64, more| counter.fetch_add(more, Ordering::Relaxed);
-            count(&self.counters.events, contents.events);
-            count(&self.counters.bytes, bytes);
-            count(&self.counters.files, 1);
-            let from = contents.from.next;
-            let to = contents.to.next;
-            let events = contents.events;
-            if contents.is_missing {
-                count(&self.counters.missing, to - from);
-                let topic = context.log.name(partition);
-                tracing::error!(
-                    %partition, topic, from, to,
-                    "the topic deleted records before they were written to the event history, which marks this interval as missing; increase the retention"
-                );
-            }
-            tracing::debug!(%partition, from, to, events, bytes, "written to the event history");
+            self.report_appended(partition, &contents, bytes);
         }
         Ok(true)
+    }
+
+    /// Counts and logs a file that this node has added to the chain.
+    fn report_appended(&self, partition: PartitionId, contents: &HistoryFileMetadata, bytes: u64) {
+        let count = |counter: &AtomicU64, more| counter.fetch_add(more, Ordering::Relaxed);
+        count(&self.counters.events, contents.events);
+        count(&self.counters.bytes, bytes);
+        count(&self.counters.files, 1);
+        let from = contents.from.next;
+        let to = contents.to.next;
+        let events = contents.events;
+        if contents.is_missing {
+            count(&self.counters.missing, to - from);
+            let topic = self.context.log.name(partition);
+            tracing::error!(
+                %partition, topic, from, to,
+                "the topic deleted records before they were written to the event history, which marks this interval as missing; increase the retention"
+            );
+        }
+        tracing::debug!(%partition, from, to, events, bytes, "written to the event history");
     }
 
     fn may_write(&self, partition: PartitionId) -> bool {
@@ -516,7 +520,8 @@ impl WriterThread<'_> {
         // A file has the columns of one plan.
         let next_plan_at = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
         let mut until = visibility.next().min(next_plan_at);
-        // A file also ends at the start of a derived source, because readers use the parent's files before that offset.
+        // A derived source (one that enriches the events of a parent source) uses the parent's files up to the offset
+        // at which it starts. No file may span that offset.
         if let Some(source) = plan.source(partition.source()) {
             let derived_start = source.past.derived.start_of(partition).next;
             if derived_start > from.next {
@@ -562,13 +567,7 @@ impl WriterThread<'_> {
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
 
         // The time of the first record determines the day of the first file.
-        let mut first_time = None;
-        let has_finished = self.scan(partition, next, None, visibility.next(), &mut |item| {
-            if let ScanItem::Record(record) = item {
-                first_time = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
-            }
-            first_time.is_none()
-        })?;
+        let (first_time, has_finished) = self.first_record_time(partition, next, visibility)?;
 
         // A chain normally begins with its first record, but two cases do not wait for one.
         // If `max`, the newest event time before `next`, is set, readers must learn that the history lacks events.
@@ -592,6 +591,24 @@ impl WriterThread<'_> {
         // `applied` is a lower bound for the next `applied_at`, and a new chain has none.
         let first_link = HistoryLink { next, max, logged, applied: Timestamp::MIN };
         self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, first_link)).map(Some)
+    }
+
+    /// Returns the log time of the first visible record from `next` on, and whether the search ran to its end.
+    fn first_record_time(
+        &self,
+        partition: PartitionId,
+        next: Offset,
+        visibility: &VisibilityTracker,
+    ) -> Result<(Option<Timestamp>, bool), EventHistoryError> {
+        let mut first_time = None;
+        let has_finished = self.scan(partition, next, None, visibility.next(), &mut |item| {
+            if let ScanItem::Record(record) = item {
+                // The producer's clock may be ahead, but no record is logged after it became visible.
+                first_time = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
+            }
+            first_time.is_none()
+        })?;
+        Ok((first_time, has_finished))
     }
 
     /// The position at which the history resumes after the log deleted records: the earliest snapshot position that the

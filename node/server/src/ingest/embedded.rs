@@ -84,7 +84,7 @@ impl EmbeddedLog {
     pub fn open(path: &Path, sources: usize) -> Result<Self, LogError> {
         let failed = |error| unavailable(&format!("log file {}", path.display()), &error);
         let file = DatabaseFile::open(path, memory::share(CACHE_MEMORY_DIVISOR, CACHE_BYTES_MAX)).map_err(failed)?;
-        let (topic, partitions) = file.write(genesis).map_err(failed)?;
+        let (topic, partitions) = file.write(read_or_create_meta).map_err(failed)?;
         let log_ends = file.write(|database| stored_ends(database, sources, partitions)).map_err(failed)?;
         let earliest = file.read(|database| trim::earliest(database, partitions)).map_err(failed)?;
         Ok(Self {
@@ -212,9 +212,9 @@ fn truncated(partition: PartitionId, offset: Offset) -> redb::Error {
 }
 
 /// Returns the topic id and partition count, initializing them in a new file.
-fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
+fn read_or_create_meta(database: &Database) -> Result<(TopicId, u32), redb::Error> {
     let transaction = database.begin_write()?;
-    let shape = {
+    let topic_and_partitions = {
         let mut meta = transaction.open_table(META)?;
         if meta.get("version")?.is_none() {
             meta.insert("topic", featuregrid_base::entropy::bytes().as_slice())?;
@@ -235,7 +235,7 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
         (TopicId(topic), u32::from_le_bytes(partitions))
     };
     transaction.commit()?;
-    Ok(shape)
+    Ok(topic_and_partitions)
 }
 
 /// Returns the next offset of each partition, and creates the tables that are missing.
@@ -338,6 +338,31 @@ enum ReadEnd {
 }
 
 impl EmbeddedConsumer {
+    /// Delivers records below `end` from the assigned partition at index `at`. A partition whose next record was
+    /// deleted is unassigned.
+    fn deliver_batch(&mut self, at: usize, end: Offset, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+        let AssignedPartition { partition, next, .. } = self.assigned[at];
+        let take = |record: RawRecord<'_>| sink(LogEvent::Record(partition, record));
+        let read = self.shared.file.read(|database| Self::read(database, partition, next..end, take));
+        let read = read.map_err(|error| LogError::Unavailable {
+            what: format!("{partition} of {}", self.shared.name),
+            why: error.to_string(),
+            help: HELP,
+        })?;
+
+        // The next poll begins with the following partition, so that this one does not starve the others.
+        self.turn = (at + 1) % self.assigned.len();
+        match read {
+            ReadEnd::Next(offset) => self.assigned[at].next = offset,
+            ReadEnd::Trimmed { earliest } => {
+                self.assigned.remove(at);
+                let topic = self.shared.name.clone();
+                return Err(LogError::Retention { topic, partition, wanted: next, earliest });
+            }
+        }
+        Ok(())
+    }
+
     fn read(
         database: &Database,
         partition: PartitionId,
@@ -388,23 +413,7 @@ impl LogConsumer for EmbeddedConsumer {
             let AssignedPartition { partition, next, reported_end } = self.assigned[at];
             let end = self.shared.end(partition);
             if next < end && !self.paused {
-                let take = |record: RawRecord<'_>| sink(LogEvent::Record(partition, record));
-                let read = self.shared.file.read(|database| Self::read(database, partition, next..end, take));
-                let read = read.map_err(|error| LogError::Unavailable {
-                    what: format!("{partition} of {}", self.shared.name),
-                    why: error.to_string(),
-                    help: HELP,
-                })?;
-                self.turn = (at + 1) % count; // one partition does not starve the others
-                match read {
-                    ReadEnd::Next(offset) => self.assigned[at].next = offset,
-                    ReadEnd::Trimmed { earliest } => {
-                        self.assigned.remove(at);
-                        let topic = self.shared.name.clone();
-                        return Err(LogError::Retention { topic, partition, wanted: next, earliest });
-                    }
-                }
-                return Ok(());
+                return self.deliver_batch(at, end, sink);
             }
             if next >= end && reported_end != Some(end) {
                 self.assigned[at].reported_end = Some(end);

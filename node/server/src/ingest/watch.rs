@@ -3,6 +3,9 @@
 //! A re-created topic causes no client error if it holds more records than were read; its records would be mistaken for
 //! the old ones. Topic ids are therefore compared at startup and in every poll. If the brokers fetch by
 //! topic id, the Kafka consumer also detects the change before it delivers a new record.
+//!
+//! Each poll records a *sample*: the end offsets at one moment. A read uses the samples to tell how stale its state may
+//! be. Polls are less frequent while no record arrives and no read needs a sample.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -167,6 +170,7 @@ impl TopicWatcher {
             let Some(index) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
+            // Partitions are assigned to the reader threads in turn.
             self.reader_channels.send(index % self.readers, ReaderCommand::Discovered(partition));
         }
         Ok(())
@@ -188,20 +192,7 @@ impl TopicWatcher {
                     backoff.reset();
 
                     let earlier_ends = std::mem::replace(&mut ends, self.progress.log_ends());
-                    let may_rest = earlier_ends == ends && last_active.elapsed() >= IDLE_AFTER;
-                    // Reads use the samples of the end offsets to bound their staleness. `take` returns whether a
-                    // sample was used since the last poll. With `may_rest`, the next use also wakes this thread, so the
-                    // long idle interval is safe.
-                    let is_wanted = self.progress.demand.take(may_rest);
-                    if is_wanted || earlier_ends != ends {
-                        last_active = began;
-                    }
-
-                    let interval = if may_rest && !is_wanted {
-                        IDLE_INTERVAL
-                    } else {
-                        poll_interval(self.progress.partition_count())
-                    };
+                    let interval = self.next_interval(earlier_ends != ends, began, &mut last_active);
                     interval.saturating_sub(began.elapsed())
                 }
                 Err(error) => {
@@ -211,6 +202,18 @@ impl TopicWatcher {
                 }
             };
         }
+    }
+
+    /// The interval after the successful poll that `began`. Updates `last_active` if records arrived or a sample was
+    /// used.
+    fn next_interval(&self, has_new_records: bool, began: Instant, last_active: &mut Instant) -> Duration {
+        let may_rest = !has_new_records && last_active.elapsed() >= IDLE_AFTER;
+        // With `may_rest`, the next use of a sample wakes this thread, so the long interval is safe.
+        let was_sample_used = self.progress.demand.take(may_rest);
+        if was_sample_used || has_new_records {
+            *last_active = began;
+        }
+        if may_rest && !was_sample_used { IDLE_INTERVAL } else { poll_interval(self.progress.partition_count()) }
     }
 
     /// Starts polling, and the search for open transactions, on dedicated threads.

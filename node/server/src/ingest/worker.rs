@@ -64,7 +64,8 @@ const DEAD_LETTER_WAIT: Duration = Duration::from_millis(200);
 const RESUME_PERCENT: usize = 90;
 /// Each partition retains its recent rows in a ring buffer. Together, the buffers use the memory limit divided by this.
 const RINGS_DIVISOR: usize = 32;
-/// The ticket of a chunk without dead letters, which always counts as written.
+/// The dead-letter writer returns a *ticket* for each batch, with which to ask whether the batch is written. This
+/// ticket is for a chunk without dead letters, and always counts as written.
 const NO_DEAD_LETTERS: DeadLetterTicket = 0;
 
 /// The input queues of a reader thread. [Their senders](super::reader::ReaderChannels) unpark it.
@@ -350,15 +351,15 @@ impl IngestWorker {
 
     /// Pauses consumption while memory is full. Resuming needs a lower usage than pausing, to avoid flapping.
     fn watch_memory(&mut self) {
-        let state: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
+        let state_bytes: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
         let budget = self.context.memory_budget;
         let was_full = self.pauses.is_memory_full();
         let is_full = match was_full {
-            true => state >= budget / 100 * RESUME_PERCENT || memory::is_above(SHORT_PERCENT),
-            false => state >= budget || memory::is_above(FULL_PERCENT),
+            true => state_bytes >= budget / 100 * RESUME_PERCENT || memory::is_above(SHORT_PERCENT),
+            false => state_bytes >= budget || memory::is_above(FULL_PERCENT),
         };
         if is_full != was_full {
-            let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state };
+            let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: state_bytes };
             self.pause(PauseReason::Memory(load), is_full);
         }
 
@@ -390,7 +391,11 @@ impl IngestWorker {
         {
             return std::thread::park_timeout(wait.min(pause.to_duration()));
         }
+        self.poll_and_decode(wait);
+    }
 
+    /// Waits up to `wait` for records, and passes them to the decoders of their partitions.
+    fn poll_and_decode(&mut self, wait: Duration) {
         // An idle thread waits for messages, and one with paced frames waits for a sink. Other threads signal both by
         // unparking this one, which cannot interrupt a poll of the embedded log. So the thread polls without waiting,
         // and parks afterwards. Even a consumer without partitions must be polled, because it queues log lines.
@@ -475,12 +480,7 @@ impl IngestWorker {
         self.context.progress.rebuild.add_records(rebuild_records);
         self.context.metrics.unverified_starts.inc_by(self.consumer.take_unverified());
         if let Some((at, wall)) = first_arrival {
-            self.context.metrics.record_stage(PipelineStage::Decode, clock::monotonic() - at);
-            // The time that a record spent in the log is meaningless during the rebuild, and unknown without a
-            // timestamp.
-            if self.context.freshness.is_live() && last_log_timestamp < Timestamp::MAX {
-                self.context.metrics.record_stage(PipelineStage::Queue, wall - last_log_timestamp);
-            }
+            self.record_poll_times(at, wall, last_log_timestamp);
         }
 
         self.queue_decoded(dead_letters);
@@ -488,6 +488,15 @@ impl IngestWorker {
             && let Some(partition) = error.halted()
         {
             self.halt(partition, &error.to_string());
+        }
+    }
+
+    /// Records how long decoding took, and how long the last record was in the log before the poll's records arrived.
+    fn record_poll_times(&self, arrival: MonotonicTime, wall_arrival: Timestamp, last_log_timestamp: Timestamp) {
+        self.context.metrics.record_stage(PipelineStage::Decode, clock::monotonic() - arrival);
+        // The time in the log is meaningless during the rebuild, and unknown without a timestamp.
+        if self.context.freshness.is_live() && last_log_timestamp < Timestamp::MAX {
+            self.context.metrics.record_stage(PipelineStage::Queue, wall_arrival - last_log_timestamp);
         }
     }
 
@@ -732,8 +741,8 @@ impl PartitionState {
         self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
     }
 
-    /// Counts a start in Kafka that cannot be verified, because a position from before format level 3 lacks the last
-    /// record.
+    /// A position has a fingerprint of its `last` record, to verify on a start that the topic is still the same. Counts
+    /// a start in Kafka from a position of a format level below 3, which lacks the fingerprint.
     fn count_unverified(&self, context: &IngestContext, partition: PartitionId) {
         let is_kafka = !context.log.is_embedded() && !context.plans.latest().sources.has_segments(partition.source());
         if is_kafka

@@ -92,7 +92,8 @@ pub fn clock_offset(objects: &dyn ObjectStore) -> Option<Span> {
 /// Whether this node's clock is the wrong one: it is far from the store's, and the peer's clock is closer to the
 /// store's than to this node's. The second condition fails if it was the store's clock that jumped.
 fn is_wrong(ahead_of_store: Span, ahead_of_peer: Span) -> bool {
-    ahead_of_store.0.abs() > OFFSET_MAX.0 && (ahead_of_store.0 - ahead_of_peer.0).abs() < ahead_of_peer.0.abs()
+    let peer_ahead_of_store = || ahead_of_store.0 - ahead_of_peer.0;
+    ahead_of_store.0.abs() > OFFSET_MAX.0 && peer_ahead_of_store().abs() < ahead_of_peer.0.abs()
 }
 
 fn describe(offset: Span) -> String {

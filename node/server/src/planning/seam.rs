@@ -35,9 +35,11 @@ impl ChangePlanner {
         let source = &served.sources[id];
         // Find the newest event that can no longer be read. This step only measures what is missing, so it tolerates a
         // gap whatever the caller allows.
-        let found = past.find(id, source, proposal.from, /* allow_gap */ true).await?;
-        let newest_missing =
-            found.values().map(|partition| partition.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
+        let readable_by_partition = past.find(id, source, proposal.from, /* allow_gap */ true).await?;
+        let newest_missing = readable_by_partition
+            .values()
+            .map(|partition| partition.newest_missing)
+            .fold(source.past.newest_deleted, Timestamp::max);
 
         let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), newest_missing);
         for pass in [SeamPass::Beginning, SeamPass::End] {
@@ -146,6 +148,7 @@ struct IntervalSearch {
 
 impl TopicEventVisitor for IntervalSearch {
     fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
+        // `Break` skips only the rest of this partition, so the other partitions check `found` too.
         if self.found.is_some() || event.offset >= self.before.get(event.partition) {
             return ControlFlow::Break(());
         }

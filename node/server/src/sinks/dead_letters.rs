@@ -79,7 +79,17 @@ impl NodeSinks {
             return Ok((matched, 0));
         }
 
-        // Submit the records to the sink, and wait for the receipt that confirms their delivery.
+        self.submit_and_await_delivery(evaluator, records).await?;
+        self.replace_object(&sink.name, &key, remaining).await?;
+        Ok((matched, replayed))
+    }
+
+    async fn submit_and_await_delivery(
+        &self,
+        evaluator: &SinkEvaluator,
+        records: Vec<TriggerOutcome>,
+    ) -> Result<(), ClassifiedError> {
+        let sink = &evaluator.sink;
         let (done, delivered) = oneshot::channel();
         {
             let mut engine = self.engine.lock();
@@ -96,21 +106,30 @@ impl NodeSinks {
                 "the records were not delivered in time; see `featuregrid sinks`",
             ));
         }
+        Ok(())
+    }
 
-        // The dead letters that were not replayed move to a new object.
-        let remaining = self.without_erased(&key, remaining);
-        if let ObjectKey::SinkDeadLetters(_, name) = &key
+    /// Moves the dead letters that were not replayed to a new object, and deletes the object at `key`.
+    async fn replace_object(
+        &self,
+        sink: &str,
+        key: &ObjectKey,
+        remaining: Vec<SinkDeadLetter>,
+    ) -> Result<(), ClassifiedError> {
+        // An erasure may have taken effect during the delivery.
+        let remaining = self.without_erased(key, remaining);
+        if let ObjectKey::SinkDeadLetters(_, name) = key
             && !remaining.is_empty()
         {
             // A name begins with its creation time. The new name has the same time, and a random suffix.
             let new_name = format!("{}-{:016x}", name.split('-').next().unwrap_or_default(), entropy::number());
-            let rest = ObjectKey::SinkDeadLetters(sink.name.clone(), new_name);
+            let rest = ObjectKey::SinkDeadLetters(sink.to_owned(), new_name);
             get_or_create(&*self.context.services.objects, rest, &SinkDeadLetters(remaining)).await?;
         }
-        if !try_delete(&*self.context.services.objects, &key).await {
+        if !try_delete(&*self.context.services.objects, key).await {
             return Err(ClassifiedError::unavailable(format!("{key} was replayed, but not deleted; delete it")));
         }
-        Ok((matched, replayed))
+        Ok(())
     }
 
     /// Rearranges the values of a dead letter for the sink's current slots. Returns `None` if the dead letter has no

@@ -138,6 +138,7 @@ impl InputProblems {
             problems.warn_of_first_tombstone(decoder, record);
         }
 
+        // A view stops at the fault that makes it reject the record, so the last fault names the field for the example.
         let faulty_slot = decoder.faults().last().map(|fault| fault.slot);
         let reason = problem_of(decoder, outcome, has_event)?;
 
@@ -149,10 +150,7 @@ impl InputProblems {
         }
         *explained += 1;
 
-        let text = decoder
-            .explainer()
-            .explain(record, outcome)
-            .or_else(|| decoder.explainer().explain_implausible_time().map(Into::into))?;
+        let text = explain(decoder, record, outcome)?;
         let partition = decoder.partition().number();
         let example =
             text.after(&format!("{} partition {partition} offset {} ({reason}): ", source.name, record.offset));
@@ -202,6 +200,11 @@ impl InputProblems {
     }
 }
 
+fn explain(decoder: &RecordDecoder, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<InputQuotation> {
+    let explainer = decoder.explainer();
+    explainer.explain(record, outcome).or_else(|| explainer.explain_implausible_time().map(Into::into))
+}
+
 /// Names the most serious problem of the record that `decoder` processed last. Returns `None` if the record is fine.
 fn problem_of(decoder: &RecordDecoder, outcome: RecordOutcome, has_event: bool) -> Option<&'static str> {
     if let Some(reason) = outcome.refusal() {
@@ -242,9 +245,9 @@ impl SourceProblems {
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();
         let source = &decoder.source_plan().name;
-        let explain =
+        let explain_slot =
             |slot: &FieldSlot| (*slot, decoder.explainer().explain_unseen(record, *slot).after(&format!("{source}: ")));
-        let unseen = self.unseen.get_or_insert_with(|| slots.iter().map(explain).collect());
+        let unseen = self.unseen.get_or_insert_with(|| slots.iter().map(explain_slot).collect());
         unseen.retain(|(slot, _)| slots.contains(slot));
     }
 }

@@ -53,16 +53,7 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
         let mut group = file_writer.next_row_group()?;
-        let mut unused_writers = writer_factory.create_column_writers(number)?.into_iter();
-        let mut jobs = Vec::new();
-        for (field, column) in fields.iter().zip(&columns) {
-            // A nested column has one writer for each of its leaves.
-            let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
-            // Writers and descriptors have the same order, so this describes the next unused writer.
-            let descriptor = &descriptors[descriptors.len() - unused_writers.len()];
-            let leaf_writers = unused_writers.by_ref().take(leaves).collect();
-            jobs.push(ColumnJob { field, column: *column, descriptor, leaf_writers });
-        }
+        let mut jobs = column_jobs(&fields, &columns, &descriptors, writer_factory.create_column_writers(number)?)?;
 
         // Encoded columns stay in memory until they are appended in order, so only a few are encoded at a time.
         while !jobs.is_empty() {
@@ -84,6 +75,26 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     }
     file_writer.close()?;
     Ok(())
+}
+
+/// Distributes the writers of a row group among the columns. Parquet stores a nested column as one or more *leaves*.
+/// `descriptors` and `writers` both have one item for each leaf, in the order of the columns.
+fn column_jobs<'a>(
+    fields: &'a [Field],
+    columns: &[Column<'a>],
+    descriptors: &'a [ColumnDescPtr],
+    writers: Vec<ArrowColumnWriter>,
+) -> anyhow::Result<Vec<ColumnJob<'a>>> {
+    let mut writers = writers.into_iter();
+    let mut first_leaf = 0;
+    let mut jobs = Vec::new();
+    for (field, column) in fields.iter().zip(columns) {
+        let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
+        let leaf_writers = writers.by_ref().take(leaves).collect();
+        jobs.push(ColumnJob { field, column: *column, descriptor: &descriptors[first_leaf], leaf_writers });
+        first_leaf += leaves;
+    }
+    Ok(jobs)
 }
 
 /// The name and the Arrow type of each of `columns`.

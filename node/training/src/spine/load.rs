@@ -7,7 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use arrow_schema::DataType;
+use arrow_schema::{DataType, Schema};
 use featuregrid_files::input::cell::{TableCell, is_number};
 use featuregrid_files::input::{
     self, ColumnKind, CsvTable, ExpectedRows, FileRows, JsonRows, ParquetTable, ParquetTypes, RowLocation,
@@ -85,14 +85,7 @@ pub(super) fn load(
             bail!("{}: the folder mixes Parquet and text files; use one format", file.path.display());
         }
 
-        // Add the partition columns from folder names such as `day=2026-01-01`.
-        for (name, value) in file.constants {
-            let column = loader.column(&name, true);
-            let value = Json::from(value).to_string();
-            for row in first_row..loader.origin.rows {
-                loader.put(column, row, &value)?;
-            }
-        }
+        loader.add_folder_columns(file.constants, first_row)?;
     }
 
     loader.finish_json_columns(&text_columns)?;
@@ -112,6 +105,18 @@ fn text_column_names(plan: &Plan) -> Vec<String> {
 }
 
 impl SpineLoader<'_, '_> {
+    /// Adds the values from folder names such as `day=2026-01-01` to the rows from `first_row` on.
+    fn add_folder_columns(&mut self, values: Vec<(String, Option<String>)>, first_row: usize) -> anyhow::Result<()> {
+        for (name, value) in values {
+            let column = self.column(&name, /* is_untyped */ true);
+            let value = Json::from(value).to_string();
+            for row in first_row..self.origin.rows {
+                self.put(column, row, &value)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Pads the JSON columns to the full length, and infers the missing types.
     fn finish_json_columns(&mut self, text_columns: &[String]) -> anyhow::Result<()> {
         for (name, (column, is_untyped)) in std::mem::take(&mut self.indexes) {
@@ -187,8 +192,9 @@ impl SpineLoader<'_, '_> {
         Ok(())
     }
 
-    fn parquet(&mut self, path: &Path, table: ParquetTable<File>) -> anyhow::Result<()> {
-        let schema = table.schema();
+    /// Checks that a Parquet file has the schema of the earlier ones. Returns the spine's column for each of its
+    /// fields.
+    fn parquet_columns(&mut self, path: &Path, schema: &Schema) -> anyhow::Result<Vec<usize>> {
         let file = path.display();
         let mut columns = Vec::new();
         let mut seen = BTreeSet::new();
@@ -218,7 +224,12 @@ impl SpineLoader<'_, '_> {
                 bail!("{file}: column `{name}` of earlier files is missing; use one schema");
             }
         }
+        Ok(columns)
+    }
 
+    fn parquet(&mut self, path: &Path, table: ParquetTable<File>) -> anyhow::Result<()> {
+        let schema = table.schema();
+        let columns = self.parquet_columns(path, &schema)?;
         self.origin.pandas = schema.metadata().get("pandas").cloned();
         for batch in table.batches(path, (0..columns.len()).collect())? {
             let batch = batch?;

@@ -56,8 +56,8 @@ struct LookupResolver<'a, 'd> {
 }
 
 impl LookupScope<'_> {
-    /// Returns the plan of the derived source, still with the `name` and `past` of its parent. `fields` must contain
-    /// the parent's fields, and is extended by the new ones.
+    /// Returns a copy of the parent's plan in which only the fields and the kind are those of the derived source.
+    /// `fields` must contain the parent's fields, and is extended by the new ones.
     pub(super) fn resolve<'d>(
         &self,
         draft: &'d DerivedSourceDraft,
@@ -75,12 +75,7 @@ impl LookupScope<'_> {
             errors.add(name.at, format!("the field {field} is inherited from {parent}; remove or rename this one"));
         }
         let uses = find_uses(lookups, computed, errors);
-        // Collect in two steps, here and below, so that all errors are reported and not only the first.
-        let found: Vec<Option<usize>> = lookups
-            .iter()
-            .map(|lookup| joined::find_view("lookup", &lookup.join, self.file, self.views, errors))
-            .collect();
-        let views: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
+        let views = self.find_views(lookups, errors)?;
         if errors.len() != errors_before {
             return None;
         }
@@ -111,6 +106,16 @@ impl LookupScope<'_> {
             ..inherited.clone()
         })
     }
+
+    /// For each lookup, the index of the table or view that it reads.
+    fn find_views(&self, lookups: &[LookupDraft], errors: &mut ErrorCollector) -> Option<Vec<usize>> {
+        // Collect in two steps, so that all errors are reported and not only the first.
+        let found: Vec<Option<usize>> = lookups
+            .iter()
+            .map(|lookup| joined::find_view("lookup", &lookup.join, self.file, self.views, errors))
+            .collect();
+        found.into_iter().collect()
+    }
 }
 
 /// The distinct names `LOOKUP.RESULT` in keys and fields.
@@ -119,6 +124,7 @@ fn find_uses(lookups: &[LookupDraft], fields: &[ComputedFieldDraft], errors: &mu
     let known = || lookups.iter().map(|lookup| lookup.join.name.value.as_str());
     let mut uses: Vec<LocatedText> = Vec::new();
     for used in keys.chain(fields.iter().map(|field| &field.formula)).flat_map(SyntaxTree::names) {
+        // The name of a request value has a dot too, but refers to no lookup.
         if request_name(&used.value).is_some() {
             continue;
         }
@@ -179,6 +185,7 @@ impl LookupResolver<'_, '_> {
             return reject(self.errors, *at, format!("no field uses lookup {}; {advice}", quoted(name)));
         }
 
+        // Try all uses before failing, so that each reports its errors.
         let added: Vec<_> = uses.iter().map(|used| self.add_input(used, &mut lookup, source, view)).collect();
         added.into_iter().collect::<Option<()>>()?;
         self.derived.lookups.push(lookup);
@@ -216,6 +223,7 @@ impl LookupResolver<'_, '_> {
         resolved.into_iter().collect()
     }
 
+    /// Resolves a formula in a lookup's `key`. `owner` names the lookup in error messages.
     fn written_key(&mut self, owner: &str, formula: &SyntaxTree) -> Option<JoinKey> {
         let names = formula.names();
         for name in &names {
@@ -277,7 +285,8 @@ impl LookupResolver<'_, '_> {
         let id = canonical::lookup_id(lookup, &result_meaning(source, view, result), &request, self.fields);
         lookup.request.extend(request);
 
-        // Put the lookup's id into the field's path. Column ids include that path, so they change with the lookup.
+        // Stored aggregates are identified by the paths of their fields. With `id` in the path, a lookup that changes
+        // its meaning starts new aggregates.
         let field = |name: &str, part: &str, kind| FieldPlan {
             from: RecordPart::Lookups,
             ..FieldPlan::plain(name, &[&format!("{:016x}", id.0), part], Some(kind))
@@ -296,7 +305,8 @@ impl LookupResolver<'_, '_> {
         Some(())
     }
 
-    /// Binds each request value that `result` needs to the event's field of the same name.
+    /// A result can depend on *request values*, which a client sends with its read. A lookup has no client, so each
+    /// such value is taken from the event's field of the same name.
     fn request_values(
         &mut self,
         used: &LocatedText,

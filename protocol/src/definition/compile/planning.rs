@@ -1,17 +1,20 @@
-//! Plans the ladders and columns of a view, reusing those of the previous plan.
+//! Decides how a view stores its aggregates, so that a change of the definitions loses as little state as possible.
 //!
-//! A *ladder* holds an entity's tiles (aggregates of time slices) at several resolutions. A *column* of a ladder has
-//! the accumulators of one *measure*, which is a filter and an input, and contains the events since a certain control
-//! index (the number of a change of the definitions). Measure 0 always counts the view's rows. A *result* is one
-//! feature with one window.
+//! - A *result* is one feature with one window.
+//! - A *measure* is what a feature aggregates: a filter and an input. Measure 0 always counts the view's rows.
+//! - A *tile* aggregates one slice of time. The length of the slice is the *hop*.
+//! - A *ladder* holds an entity's tiles, with one *level* for each hop.
+//! - A *column* of a ladder has the accumulators (sum, maximum and so on) of one measure.
+//! - A *control entry* is a change of the definitions. A column's `since` is the index of the entry that added it.
 //!
-//! Ladders still in use keep their levels and the start indexes of their columns. A window is assigned to a ladder that
-//! covers it, preferably the one with the longest history of the accumulators it needs. The remaining windows share a
-//! new ladder; exact windows get a separate one, because its tiles store rows, and so do the quarters and years of each
-//! zone. Missing accumulators get a new column.
+//! Planning has three steps:
 //!
-//! A backfill adds no column to an existing ladder: a new result gets a new ladder unless an existing column already
-//! has all events of its window.
+//! 1. Assign each result to an existing ladder whose levels cover its window. The levels of a ladder never change.
+//! 2. Create ladders for the remaining results, one for each `LadderKind`.
+//! 3. Add columns for missing accumulators, and drop what no result uses.
+//!
+//! A *backfill* computes new ladders from past events, and adds no column to an existing ladder. So in a backfill, step
+//! 1 accepts a new result only if an existing column already has all events of its window.
 //!
 //! For example, a view has had a sum over 24h since index 0, and entry 3 adds a maximum over 24h. Without a backfill,
 //! the existing ladder gets a column for the maximum, with the events since index 3. With one, the maximum gets a new
@@ -36,11 +39,14 @@ use crate::time::{Span, Timestamp};
 /// The properties that all windows of a ladder must share: [`LadderPlan::exact`] and [`LadderPlan::quarters`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct LadderKind {
+    /// Exact windows need tiles that store single rows.
     exact: bool,
+    /// Calendar quarters and years need tiles that are the quarters of their time zone.
     quarters: Option<CalendarWindow>,
 }
 
-/// Plans a view as control entry `index`, which may begin a backfill.
+/// Plans a view as control entry `index`, which may begin a backfill. `slack` is the source's setting of that name,
+/// which lengthens the retention of tiles.
 pub(super) fn plan(
     view: ResolvedView,
     previous: Option<&Plan>,
@@ -54,8 +60,9 @@ pub(super) fn plan(
 
     // Assign each result to an existing ladder, if one covers it.
     let mut candidates: Vec<CandidateLadder> = reusable_view.map_or(Vec::new(), CandidateLadder::all);
-    let clock = backfill.map(|request| request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
-    let earlier = previous.zip(reusable_view).map(|(plan, view)| EarlierView { plan, view, clock });
+    let backfill_clock =
+        backfill.map(|request| request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
+    let earlier = previous.zip(reusable_view).map(|(plan, view)| EarlierView { plan, view, backfill_clock });
     let mut assignments: Vec<Option<usize>> =
         view.results.iter().map(|result| earlier.as_ref()?.choose(&candidates, &view, result)).collect();
     // If existing and new ladders together would exceed the limit, a backfill rebuilds all of them.
@@ -184,6 +191,7 @@ fn add_new_ladders(
     let mut kinds = [false, true].map(|exact| LadderKind { exact, quarters: None }).to_vec();
     kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|kind| kind.quarters.is_some()));
 
+    // A kind may be listed repeatedly. The repetitions find no unassigned result, and add nothing.
     for kind in kinds {
         let needs_ladder = |at: &usize| assignments[*at].is_none() && view.results[*at].ladder_kind() == kind;
         let indexes: Vec<usize> = (0..view.results.len()).filter(needs_ladder).collect();
@@ -209,28 +217,39 @@ fn backfilled(
     before: Option<&ViewPlan>,
     backfill: Option<ControlIndex>,
 ) -> Option<ViewBackfill> {
-    // A ladder's first column counts its rows, and so is as old as the ladder.
-    let is_new = |ladder: &LadderPlan| ladder.columns.first().map(|rows| rows.since) == backfill;
     let earlier = before.and_then(|before| before.backfilled.clone());
-    match backfill.filter(|_| ladders.iter().any(is_new)) {
-        // `ids` is where event ids are stored for deduplication. A view that is rebuilt completely takes over those of
-        // the hidden view in which the backfill prepares it.
-        Some(since) if ladders.iter().all(is_new) => {
-            Some(ViewBackfill { since, ids: prepared_id(view.id, since), intervals: Vec::new() })
+    if let Some(since) = backfill {
+        // A ladder's first column counts its rows, and so is as old as the ladder.
+        let is_new = |ladder: &&LadderPlan| ladder.columns.first().is_some_and(|rows| rows.since == since);
+        let new_ladders = ladders.iter().filter(is_new).count();
+        if new_ladders > 0 {
+            return Some(begin_backfill(view, since, new_ladders == ladders.len(), earlier));
         }
-        // Only some ladders are new, so the view retains its event ids and intervals.
-        Some(since) => {
-            let first = ViewBackfill { since, ids: view.id, intervals: Vec::new() };
-            Some(ViewBackfill { since, ..earlier.unwrap_or(first) })
-        }
-        None => {
-            // This entry backfills nothing in the view. If a measure was removed, the view may now accept records that
-            // it rejected in the backfilled intervals, so these no longer count as read.
-            let stays = |old: &Measure| view.measures.iter().any(|measure| measure.id == old.id);
-            let has_all_measures = before.is_some_and(|before| before.measures.iter().all(stays));
-            earlier
-                .map(|record| if has_all_measures { record } else { ViewBackfill { intervals: Vec::new(), ..record } })
-        }
+    }
+
+    // This entry backfills nothing in the view. A removed measure may have rejected records that the view would now
+    // accept, so the intervals no longer count as read.
+    let record = earlier?;
+    let stays = |old: &Measure| view.measures.iter().any(|measure| measure.id == old.id);
+    let has_all_measures = before.is_some_and(|before| before.measures.iter().all(stays));
+    Some(if has_all_measures { record } else { ViewBackfill { intervals: Vec::new(), ..record } })
+}
+
+/// The record for a backfill that begins at entry `since`. The field `ids` names the view under which event ids are
+/// stored for deduplication.
+fn begin_backfill(
+    view: &ResolvedView,
+    since: ControlIndex,
+    rebuilds_all_ladders: bool,
+    earlier: Option<ViewBackfill>,
+) -> ViewBackfill {
+    if rebuilds_all_ladders {
+        // The backfill prepares the state in a hidden view, whose event ids then replace the old ones.
+        return ViewBackfill { since, ids: prepared_id(view.id, since), intervals: Vec::new() };
+    }
+    match earlier {
+        Some(earlier) => ViewBackfill { since, ..earlier },
+        None => ViewBackfill { since, ids: view.id, intervals: Vec::new() },
     }
 }
 
@@ -253,7 +272,7 @@ impl ResolvedResult {
         LadderKind { exact: self.named.window.is_exact(), quarters: self.named.window.quarters() }
     }
 
-    /// The result's window and that of its baseline.
+    /// The result's window, and the *baseline* window with which some operators compare it.
     fn windows(&self) -> impl Iterator<Item = Window> {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
         [self.named.window].into_iter().chain(baseline)
@@ -317,13 +336,16 @@ impl CandidateLadder {
         able.map(|existing| existing.since).min()
     }
 
+    /// The entry that added the ladder, and with it the column that counts rows. `None` for a new ladder.
+    fn added_at(&self, view: &ResolvedView) -> Option<ControlIndex> {
+        self.since(view, 0, AccumulatorSet::NOTHING)
+    }
+
     /// Whether the levels cover the result's windows, and the row accumulators that they need exist since the ladder's
     /// start.
     fn covers(&self, view: &ResolvedView, result: &ResolvedResult) -> bool {
-        // Every row column satisfies `NOTHING`, so that yields the ladder's start.
-        let rows = |needs| self.since(view, 0, needs);
         let reaches = result.windows().all(|window| self.shape.covers(window, result.named.shift));
-        reaches && rows(result.row_accumulators()) == rows(AccumulatorSet::NOTHING)
+        reaches && self.since(view, 0, result.row_accumulators()) == self.added_at(view)
     }
 
     /// Assigns a result to an existing column with the needed accumulators, or to one that starts at `index`.
@@ -337,12 +359,13 @@ impl CandidateLadder {
 
     /// Every ladder counts the view's rows from its own start.
     fn add_row_column(&mut self, view: &ResolvedView, index: ControlIndex) {
-        let since = self.since(view, 0, AccumulatorSet::NOTHING).unwrap_or(index);
+        let since = self.added_at(view).unwrap_or(index);
         let keeps = self.wanted.entry((0, None, since)).or_default();
         *keeps = keeps.and(self.rows);
     }
 
-    /// Adds the columns that count a measure's approximate lookups (marks), which are needed as long as the measure is.
+    /// A measure that uses looked-up values has a companion measure, `marks`, which counts the approximate ones. Adds a
+    /// column for the companion of each measure in this ladder.
     fn add_mark_columns(&mut self, view: &ResolvedView, index: ControlIndex) {
         let all: Vec<usize> = self.wanted.keys().filter_map(|(measure, ..)| view.measures[*measure].marks).collect();
         for marks in all {
@@ -366,8 +389,8 @@ impl CandidateLadder {
 struct EarlierView<'p> {
     plan: &'p Plan,
     view: &'p ViewPlan,
-    /// For a backfill, the time at which a column must have full coverage for a new result to reuse it.
-    clock: Option<Timestamp>,
+    /// Set in a backfill: the source's newest event time.
+    backfill_clock: Option<Timestamp>,
 }
 
 impl EarlierView<'_> {
@@ -394,12 +417,13 @@ impl EarlierView<'_> {
         };
         let chosen = (0..candidates.len()).filter(|at| candidates[*at].covers(view, result)).min_by_key(order)?;
 
-        // In a backfill, a new result reuses a column only if no event of its window is missing. From `whole_from` on,
-        // the window has moved past the newest missing event.
-        let Some(clock) = self.clock else { return Some(chosen) };
-        let whole_from =
-            first_whole_time(newest_missing_event(chosen)?, result.operator, result.named.window, result.named.shift);
-        (current_ladder.is_some() || whole_from <= clock).then_some(chosen)
+        let Some(clock) = self.backfill_clock else { return Some(chosen) };
+        // A backfill cannot add a column to the chosen ladder, so one must exist.
+        let newest_missing = newest_missing_event(chosen)?;
+        // From this time on, the window has moved past all events that the column lacks.
+        let complete_from = first_whole_time(newest_missing, result.operator, result.named.window, result.named.shift);
+        let is_unchanged_feature = current_ladder.is_some();
+        (is_unchanged_feature || complete_from <= clock).then_some(chosen)
     }
 
     fn is_same(&self, feature: &FeaturePlan, view: &ResolvedView, result: &ResolvedResult) -> bool {
@@ -494,7 +518,10 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
             return;
         }
     }
+    check_entity_bytes(view, ladders, slack, errors);
+}
 
+fn check_entity_bytes(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors: &mut ErrorCollector) {
     let largest = LargestEntity::new(ladders, &view.measures, slack);
     if largest.bytes() > limits::ENTITY_BYTES_MAX {
         let of_page = |page: &LargestPage| {

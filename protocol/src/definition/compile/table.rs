@@ -1,8 +1,11 @@
 //! Resolves the keys and the results of a table, and plans its view.
 //!
-//! A table is stored like a minimal feature view. Such a view has one measure (normally a filter and an input), which
-//! here only carries an id, and one ladder (the layout of an entity's state), which never expires. A source with
-//! `row_key` gets a hidden view of the same shape, its row view, which holds the newest record of each row key.
+//! A table is stored like a feature view, and so needs a `ViewPlan`. A table aggregates nothing, so two parts of that
+//! plan are placeholders. The only *measure* (an aggregated input) just carries the id of the stored rows. The only
+//! *ladder* (a layout of an entity's state) never expires.
+//!
+//! A source with `row_key` gets a hidden view of the same shape. This *row view* holds the newest record of each row
+//! key.
 
 use super::fields::FieldResolver;
 use super::{canonical, view};

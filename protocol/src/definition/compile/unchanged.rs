@@ -1,7 +1,10 @@
 //! Rejects changes of settings that are immutable in a running cluster: project, topic, event time and lateness rules.
 //!
 //! The state holds the events that these rules accepted. With other rules it would no longer match the log. Only the
-//! allowed lateness and the retention of ids may grow.
+//! allowed lateness and the retention of event ids may grow.
+//!
+//! A *draft* is a source as parsed from the new file. A required setting of a draft is `None` if it was invalid. The
+//! checks skip such a setting, because its error has already been reported.
 
 use std::fmt::Display;
 
@@ -67,9 +70,10 @@ fn conflicting_kind(draft: &SourceDraft, before: &SourcePlan, previous: &Plan) -
     }
 }
 
-/// Checks the immutable settings of a topic source. Skips invalid settings, which have already been reported.
+/// Checks the immutable settings of a topic source.
 fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
-    // Schemas and columns may change, from the activation offsets on.
+    // Only the name of the format is fixed. Schemas and columns may change, because a change affects only later
+    // records.
     if let Some(format) = &draft.format {
         let was = before.format.name();
         require_unchanged(format.at, "format", &was, format.value.name() == was, errors);
@@ -101,7 +105,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
 }
 
 fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
-    let SourceDraft { allowed_lateness: lateness, slack, dedup_window, .. } = draft;
+    let SourceDraft { allowed_lateness: lateness, slack, .. } = draft;
     let was = before.allowed_lateness;
     if lateness.value < was {
         let message = format!(
@@ -123,10 +127,16 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
     } else {
         require_unchanged(slack.at, "slack", &before.slack, slack.value == before.slack, errors);
     }
+    check_id_retention(draft, before, errors);
+}
 
+/// Event ids are stored to detect duplicates. The retention is `dedup_window`, or else follows from the allowed
+/// lateness.
+fn check_id_retention(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
+    let SourceDraft { allowed_lateness: lateness, dedup_window, .. } = draft;
     let window = dedup_window.map(|window| window.value);
-    let source = SourcePlan { allowed_lateness: lateness.value, dedup_window: window, ..before.clone() };
-    if source.id_retention() < before.id_retention() {
+    let after = SourcePlan { allowed_lateness: lateness.value, dedup_window: window, ..before.clone() };
+    if after.id_retention() < before.id_retention() {
         let was = before.id_retention();
         let message = format!(
             "event ids are known for {was} in the running cluster, and that cannot become shorter; write `dedup_window: {was}` or more"

@@ -1,8 +1,9 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
 //!
-//! A feature has one result for each of its windows. A sequence is a feature whose argument is a list of fields, as in
-//! `last_n: [item, price]`. A baseline is the window against which an anomaly operator finds outliers. `require_level`
-//! reports syntax that is newer than the cluster's format level, the version that all its nodes support.
+//! - A feature has one *result* for each of its windows.
+//! - A *sequence* is a feature whose argument is a list of fields, as in `last_n: [item, price]`.
+//! - A *baseline* is the window against which an anomaly operator finds outliers.
+//! - The *format level* is the version that all nodes support. `require_level` reports syntax that is newer.
 //!
 //! The functions add their errors to `errors` and continue where they can, so that one run reports as much as possible.
 //! The texts `owner` and `what` begin an error message, and name the definition or the key that is being parsed.
@@ -249,18 +250,7 @@ fn feature(
     let rank = rank_of(&section, operator, text, errors);
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
 
-    let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
-    let options = WindowOptions { hop, ttl, shift: window::shift(&section, errors) };
-    let results = results_of(&section, operator, options, name, &owner, errors);
-    if let Some(operator) = operator {
-        check_window_kinds(operator, &results, &owner, errors);
-    }
-    window::check_offset(&results, &section, errors);
-    if let Some(operator) = operator
-        && let Some(baseline) = operator.baseline()
-    {
-        window::check_baseline(baseline.window, &results, options.shift, &section, errors);
-    }
+    let results = checked_results(&section, operator, ttl, name, &owner, errors);
 
     let default = section.text("default", errors);
     Some(FeatureDraft {
@@ -273,6 +263,31 @@ fn feature(
         default,
         results,
     })
+}
+
+/// Parses a feature's windows with their options, and checks that they suit the operator.
+fn checked_results(
+    section: &YamlSection<'_>,
+    operator: Option<Operator>,
+    ttl: Option<Span>,
+    name: &LocatedText,
+    owner: &str,
+    errors: &mut ErrorCollector,
+) -> Vec<NamedWindow> {
+    let hop = window::hop(section, errors).unwrap_or(HopSetting::Default);
+    let options = WindowOptions { hop, ttl, shift: window::shift(section, errors) };
+    let results = results_of(section, operator, options, name, owner, errors);
+
+    if let Some(operator) = operator {
+        check_window_kinds(operator, &results, owner, errors);
+    }
+    window::check_offset(&results, section, errors);
+    if let Some(operator) = operator
+        && let Some(baseline) = operator.baseline()
+    {
+        window::check_baseline(baseline.window, &results, options.shift, section, errors);
+    }
+    results
 }
 
 /// Parses the results of the feature `name`: from `half_life` for a decayed operator, and otherwise from `windows` or
@@ -479,6 +494,7 @@ fn with_parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut Er
         _ => operator,
     };
 
+    // The operator still has a placeholder as its parameter, which serves as the example in an error message.
     let expected = operator.parameter();
     for key in PARAMETERS {
         let is_expected = expected.as_ref().is_some_and(|(expected_key, _)| *expected_key == key);

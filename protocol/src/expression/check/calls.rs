@@ -1,8 +1,11 @@
 //! Checks the number and types of the arguments of function calls, and lowers the calls to operations.
 //!
-//! `entry` describes the called function, and `trees` are its unchecked arguments. `Expression::of` is the type of an
-//! expression. Only exact numbers have a `scale` (digits after the point), and `widened` converts numbers to a common
-//! type.
+//! - `entry` describes the called function, and `trees` are its unchecked arguments.
+//! - `wanted` is the class of types (number, text and so on) that the context of the call expects, if any.
+//! - `Expression::of` is the type of a checked expression. Only exact numbers have a `scale` (digits after the point).
+//! - `widened` converts numbers to a common type.
+//!
+//! A check returns `None` after it has reported an error.
 
 use super::{TypeChecker, TypeClass};
 use crate::diagnostics::errors::quoted;
@@ -84,26 +87,24 @@ impl TypeChecker<'_> {
         trees: &[SyntaxTree],
         wanted: Option<TypeClass>,
     ) -> Option<Vec<Expression>> {
-        let parameter_at =
-            |at: usize| entry.parameters.get(at).or(entry.parameters.last()).copied().unwrap_or(ParameterKind::Any);
         let all: Vec<&SyntaxTree> = trees.iter().collect();
         // Some functions need all arguments in one type.
-        match (parameter_at(0), entry.repeats) {
+        match (parameter_at(entry, 0), entry.repeats) {
             // `coalesce` also returns that type, so `wanted` applies to its arguments.
-            (ParameterKind::Same, true) => return self.unify(&all, wanted),
+            (ParameterKind::Same, true) => self.unify(&all, wanted),
             // `one_hot` returns another type.
-            (ParameterKind::Same, false) => return self.unify(&all, None),
-            (ParameterKind::Number, true) => {
-                let values = self.all(trees, Some(TypeClass::Number))?;
-                return super::unify::widened(values);
-            }
-            _ => {}
+            (ParameterKind::Same, false) => self.unify(&all, None),
+            (ParameterKind::Number, true) => super::unify::widened(self.all(trees, Some(TypeClass::Number))?),
+            _ => self.check_each_argument(entry, trees),
         }
+    }
 
+    /// Checks each value argument against its own parameter.
+    fn check_each_argument(&mut self, entry: &FunctionSpec, trees: &[SyntaxTree]) -> Option<Vec<Expression>> {
         // Continue after an invalid argument, so that all errors are reported.
         let mut checked = Vec::new();
         for (index, tree) in trees.iter().enumerate() {
-            let argument = match parameter_at(index) {
+            let argument = match parameter_at(entry, index) {
                 // A value of unknown type is hashed as text.
                 ParameterKind::Any if entry.lowering == CallLowering::Hash => {
                     self.check(tree, self.class(tree).or(Some(TypeClass::Text)))
@@ -260,6 +261,11 @@ impl TypeChecker<'_> {
             Err(wrong) => self.reject(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),
         }
     }
+}
+
+/// The parameter for the argument at `index`. The last parameter also covers any further arguments.
+fn parameter_at(entry: &FunctionSpec, index: usize) -> ParameterKind {
+    entry.parameters.get(index).or(entry.parameters.last()).copied().unwrap_or(ParameterKind::Any)
 }
 
 /// Lowers `one_hot(a, b)` to `a == b ? 1 : 0`.

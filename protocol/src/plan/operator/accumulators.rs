@@ -80,7 +80,8 @@ impl AccumulatorSet {
     pub const LEAST_ROW: Self = Self::least_rows(1);
     /// The row with the largest number, the latest on ties.
     pub const GREATEST_ROW: Self = Self::greatest_rows(1);
-    /// The sum of the row weights within their half-life. Requires a [decay](Self::decaying).
+    /// The sum of the rows' weights. Requires a [decay](Self::decaying), which makes newer rows weigh more: within each
+    /// period of one half-life, the weight grows from 1 to 2.
     pub const WEIGHTS: Self = bits(2048);
     /// The sum of the numbers, each times its weight.
     pub const WEIGHTED: Self = bits(4096);
@@ -95,6 +96,7 @@ impl AccumulatorSet {
     /// The times of the first row and of the last.
     pub const TIMES: Self = Self::FIRST.and(Self::LAST);
     /// The eleven accumulators from `SUM` to `CATEGORIES`, and all row lists at their maximum capacity.
+    /// Excludes the weighted sums and `WIDE_TOTALS`, which need a decay or a wide decimal.
     pub const ALL: Self = Self { bits: 0b111_1111_1111, rows: [LIST_ITEMS_MAX; 5], decay: None };
 
     /// Sets or clears the decay.

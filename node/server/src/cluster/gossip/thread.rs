@@ -1,4 +1,7 @@
-//! The gossip thread: feeds datagrams and timers to foca, a SWIM implementation without I/O, and sends its output.
+//! The gossip thread, which finds the members of the cluster and detects their failures.
+//!
+//! In the SWIM protocol, members probe each other and pass on what they learn. The library foca implements the protocol
+//! without I/O. This thread passes it datagrams and due timers, and then performs what foca has queued in `runtime`.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -60,9 +63,9 @@ pub(super) struct GossipLoop {
     /// Ordered by due time, then by insertion.
     timers: BTreeMap<(Instant, u64), Timer<MemberId>>,
     /// The number of timers scheduled so far, which makes their keys unique.
-    count: u64,
+    timers_scheduled: u64,
     /// When the next announcement to the seeds is due.
-    announce: Instant,
+    next_announcement: Instant,
     last_members: Vec<(MemberId, MemberLiveness)>,
 }
 
@@ -72,7 +75,16 @@ impl GossipLoop {
         let foca = Foca::new(settings.me.clone(), config(settings.profile), random, PostcardCodec);
         let timers = BTreeMap::new();
         let runtime = AccumulatingRuntime::new();
-        Self { settings, seeds, foca, runtime, timers, count: 0, announce: Instant::now(), last_members: Vec::new() }
+        Self {
+            settings,
+            seeds,
+            foca,
+            runtime,
+            timers,
+            timers_scheduled: 0,
+            next_announcement: Instant::now(),
+            last_members: Vec::new(),
+        }
     }
 
     pub(super) fn run(mut self, cancellation: &ThreadCancellation) {
@@ -128,11 +140,11 @@ impl GossipLoop {
 
     /// Announces this node to the seeds, so that a new or partitioned cluster merges.
     fn announce(&mut self) {
-        if self.announce > Instant::now() {
+        if self.next_announcement > Instant::now() {
             return;
         }
         let every = if self.foca.num_members() == 0 { ANNOUNCE_INTERVAL_ALONE } else { ANNOUNCE_INTERVAL };
-        self.announce = Instant::now() + every;
+        self.next_announcement = Instant::now() + every;
 
         let seeds = self.seeds.lock().clone();
         for address in seeds {
@@ -155,8 +167,8 @@ impl GossipLoop {
             let _ = self.settings.socket.send_to(&sealed, to.address);
         }
         while let Some((after, timer)) = self.runtime.to_schedule() {
-            self.count += 1;
-            self.timers.insert((Instant::now() + after, self.count), timer);
+            self.timers_scheduled += 1;
+            self.timers.insert((Instant::now() + after, self.timers_scheduled), timer);
         }
         // Discard foca's notifications, because `notify_listener` compares the whole member list.
         while self.runtime.to_notify().is_some() {}

@@ -79,6 +79,7 @@ impl PeerLinks {
         let _context = self.runtime.enter();
         let dialer = self.dialer.clone();
         let run = move |received| run_link(dialer.clone(), address, received);
+        // The receiver is shared behind a mutex, so that it survives a restart of the task.
         tasks::spawn(TaskKind::PeerLink, Arc::new(tokio::sync::Mutex::new(received)), run).detach();
         PeerLink { address, queue }
     }
@@ -106,6 +107,8 @@ async fn stream(
         Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
     let mut client = PeerClient::new(dialer.connect(&endpoint).await?);
 
+    // The call consumes its input stream, but `queue` must outlive a broken connection. So each call gets a channel of
+    // its own, into which the messages are moved.
     let (outgoing, stream) = channel(WAITING_MAX);
     outgoing.send(first).await?;
     let call = client.speak(ReceiverStream::new(stream));

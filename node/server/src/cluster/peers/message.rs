@@ -87,8 +87,9 @@ impl StoredRecord for Envelope {
     const VERSION: u16 = 2;
     const NAME: &'static str = "peer message";
 
-    /// The version that is written for a message without fingerprints (which identify log records), so that older
-    /// releases can read it. `VERSION` is written only if there are fingerprints, which follow the other fields.
+    /// Version 2 differs from version 1 by a trailing list of *fingerprints*, which identify log records. The codec
+    /// writes `VERSION` if `fingerprints` returns a list. Otherwise it writes this version, which older releases can
+    /// read.
     fn version(&self) -> u16 {
         1
     }

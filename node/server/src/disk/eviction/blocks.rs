@@ -1,4 +1,6 @@
-//! Packs evicted records into blocks of about one page, because the cost of redb is per value, not per byte.
+//! Stores the records that are evicted from memory in redb, an embedded key-value database. Each record is identified
+//! by a number that the caller assigns. The cost of redb is per value, not per byte, so consecutive records are packed
+//! into *blocks* of about one page.
 //!
 //! Removing a record only marks it in memory. A block is rewritten when half of its records are removed, so removed
 //! records never outnumber the others.
@@ -50,7 +52,16 @@ impl RecordBlocks {
         self.reading = None;
         let writing = self.database.begin_write()?;
         let mut table = writing.open_table(BLOCKS)?;
+        self.add(&mut table, records)?;
+        for number in removed {
+            self.remove(&mut table, *number)?;
+        }
+        drop(table);
+        Ok(writing.commit()?)
+    }
 
+    /// Packs the records into new blocks.
+    fn add(&mut self, table: &mut Table<'_, u64, &[u8]>, records: &[(u64, Vec<u8>)]) -> Result<(), redb::Error> {
         let mut remaining = records.iter().peekable();
         let mut block = Vec::new();
         while let Some(&&(first, _)) = remaining.peek() {
@@ -72,12 +83,7 @@ impl RecordBlocks {
             table.insert(first, &*block)?;
             self.blocks.insert(first, BlockRecords { stored: live, live });
         }
-
-        for number in removed {
-            self.remove(&mut table, *number)?;
-        }
-        drop(table);
-        Ok(writing.commit()?)
+        Ok(())
     }
 
     fn remove(&mut self, table: &mut Table<'_, u64, &[u8]>, number: u64) -> Result<(), redb::Error> {

@@ -1,4 +1,7 @@
 //! Removes from a reply what its caller may not see.
+//!
+//! A caller's rights *cover* the objects that are granted to it. The caller *sees* a little more: the features of a
+//! covered service, and the name of a source behind a covered view or service.
 
 use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::wire::v1;

@@ -38,9 +38,8 @@ impl HttpSink {
         let bodies: Vec<_> = bodies.collect();
         let mut outcomes: Vec<_> = bodies.iter().map(|body| check_size(body.len())).collect();
 
-        // Records are assigned to parallel queues by key. `to.batch` is the number of records per request. A rate limit
-        // (`spacing`) assumes full requests, so with both, a single queue is used, which fills its requests.
-        let parallel = if to.spacing.is_some() && to.batch > 1 { 1 } else { to.in_flight };
+        // All records of a key go to the same queue, which preserves their order.
+        let parallel = queue_count(to);
         let mut queues = vec![Vec::new(); parallel];
         for (at, record) in batch.records.iter().enumerate().filter(|(at, _)| outcomes[*at].is_ok()) {
             queues[KeyHash::of(&record.key).0 as usize % parallel].push(at);
@@ -53,6 +52,13 @@ impl HttpSink {
         }
         Ok(outcomes)
     }
+}
+
+/// How many queues post in parallel. A rate limit assumes full requests, and a single queue fills its requests best.
+fn queue_count(to: &HttpDestination) -> usize {
+    let is_rate_limited = to.spacing.is_some();
+    let records_per_request = to.batch;
+    if is_rate_limited && records_per_request > 1 { 1 } else { to.in_flight }
 }
 
 struct Requests<'a> {

@@ -82,13 +82,10 @@ fn input_tensor(model: &ModelPlan, batch: &SinkBatch, name: &str, slots: &[usize
     let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
     let width =
         |slot: &usize| if let ResultType::Vector(length) = batch.sink.slots[*slot].of { length.into() } else { 1 };
-    // Each value yields as many numbers as its slot is wide, so a null vector becomes several NaNs.
-    let numbers = values.clone().zip(slots.iter().map(width).cycle()).flat_map(|(value, count)| {
-        (0..count).map(move |at: usize| match value {
-            Value::Vector(vector) => vector[at].into(),
-            scalar => to_float(scalar).unwrap_or(f64::NAN),
-        })
-    });
+    let numbers = batch
+        .records
+        .iter()
+        .flat_map(|record| slots.iter().flat_map(move |slot| numbers_of(&record.values[*slot], width(slot))));
     let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };
 
     let empty = TensorContents::default();
@@ -107,6 +104,14 @@ fn input_tensor(model: &ModelPlan, batch: &SinkBatch, name: &str, slots: &[usize
         shape: vec![batch.records.len() as i64, slots.iter().map(width).sum::<usize>() as i64],
         contents,
     }
+}
+
+/// The `width` numbers of one value. A null vector becomes that many NaNs.
+fn numbers_of(value: &Value, width: usize) -> impl Iterator<Item = f64> {
+    (0..width).map(move |at| match value {
+        Value::Vector(vector) => f64::from(vector[at]),
+        scalar => to_float(scalar).unwrap_or(f64::NAN),
+    })
 }
 
 /// Encodes tensors as a JSON request. JSON has no NaN, so NaN becomes null again.

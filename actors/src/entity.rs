@@ -4,9 +4,9 @@
 //! A *tile* is the aggregate of one time slice, and a *ladder* is a series of tiles, from fine and recent to coarse and
 //! old. A *page* holds one entity's ladder. *Folding* merges aged tiles into coarser ones and drops expired ones.
 //!
-//! [`EntityPage::apply_row`] applies one row without consulting a clock, an index or another entity. The physical state
-//! of a page (untiled rows, unfolded tiles, cell width) is not observable: every read and encoding first folds the page
-//! to T(v), the maximum event time at offsets v.
+//! [`EntityPage::apply_row`] applies one row without consulting a clock, an index or another entity. Folding can happen
+//! later, so two pages with the same rows may differ in memory. The difference is never visible, because every read and
+//! encoding first folds the page to T(v): the maximum event time at the offsets v that have been applied.
 //!
 //! - `page`, `raw`, `tiles`, `rows`, `heap`: the memory layout.
 //! - `append`, `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.

@@ -5,9 +5,9 @@
 //! interval of offsets for that set.
 //!
 //! ```text
-//!   log reader's node                                 receiver's node
-//!   log -> chunk -> [sender: ring, subscriptions] --- Frame, Included --> [receiver: groups] -> Apply -> shards
-//!                            <-- Subscribe, Unsubscribe, Nack, Ack ---
+//!   log reader's node                                  receiver's node
+//!   log -> decoder -> sender  ------- frames ------->  receiver -> shards
+//!                             <- subscriptions, acks -
 //! ```
 //!
 //! Invariant: a range whose next offset is `v` holds exactly the rows of the log from its start up to `v`. To enforce
@@ -23,9 +23,9 @@
 //! `now` is the node's monotonic clock; only differences matter. Effects are pushed to `out` and must be executed in
 //! order. The [`FeedSender`] does not depend on range ownership.
 //!
-//! Server and simulator drive one [`PartitionFeed`] per partition, and stop them at the [`ActivationBarrier`]. A feed
-//! consists of a [`PartitionDecoder`], a [`sender`], a [`receiver`] and the [`reader_selection`]. The feeds of a thread
-//! share a [`FeedOutbox`].
+//! The server and the simulator drive one [`PartitionFeed`] per partition. A feed consists of a [`PartitionDecoder`], a
+//! [`sender`], a [`receiver`] and the [`reader_selection`]. The feeds of a thread share a [`FeedOutbox`]. The
+//! [`ActivationBarrier`] pauses all feeds while the cluster agrees on the offsets at which new definitions take effect.
 
 pub mod reader_selection;
 mod barrier;

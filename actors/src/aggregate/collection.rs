@@ -57,18 +57,19 @@ pub(crate) enum CollectionKind {
 }
 
 impl CollectionKind {
-    /// The collections that `keeps` requires, in a fixed order.
-    pub(crate) fn of(keeps: AccumulatorSet, limits: ExactLimits) -> impl Iterator<Item = Self> {
-        // `keeps.rows()` returns the row limit of each list in this order. A limit of 0 means that the list is unused.
+    /// The collections that a column needs for its `accumulators` (the statistics that it tracks), in a fixed order.
+    pub(crate) fn of(accumulators: AccumulatorSet, limits: ExactLimits) -> impl Iterator<Item = Self> {
+        // `rows()` returns the row limit of each list in this order. A limit of 0 means that the list is unused.
         let lists = [Self::FirstRows, Self::LastRows, Self::LastDistinct, Self::LeastRows, Self::GreatestRows];
-        let rows = keeps.rows().into_iter().zip(lists).filter(|(limit, _)| *limit > 0).map(|(limit, kind)| kind(limit));
+        let rows =
+            accumulators.rows().into_iter().zip(lists).filter(|(limit, _)| *limit > 0).map(|(limit, kind)| kind(limit));
         let others = [
             (AccumulatorSet::DISTINCT, Self::Distinct(limits.distinct)),
             (AccumulatorSet::QUANTILES, Self::Quantiles),
             (AccumulatorSet::CATEGORIES, Self::Categories(limits.categories)),
             (AccumulatorSet::WIDE_TOTALS, Self::WideTotals),
         ];
-        rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, kind)| kind))
+        rows.chain(others.into_iter().filter(move |(what, _)| accumulators.has(*what)).map(|(_, kind)| kind))
     }
 
     pub(crate) fn empty(self) -> ValueCollection {
@@ -218,6 +219,8 @@ impl ValueCollection {
 
 /// Merges the key-value pairs of `run` into `items`. Both are sorted by key. If an item with the key exists, `add` adds
 /// the value to that item. Otherwise `new` creates an item.
+///
+/// For example, merging the counts `[(b, 1), (c, 2)]` into `[(a, 5), (c, 1)]` yields `[(a, 5), (b, 1), (c, 3)]`.
 #[inline]
 fn merge_sorted<T, K: Ord + Copy, V>(
     items: &mut Vec<T>,

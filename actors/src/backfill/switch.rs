@@ -63,7 +63,7 @@ pub struct BackfillTick {
 pub struct BackfillTracker {
     has_read: bool,
     next_snapshot_request: MonotonicTime,
-    /// The time and the offsets done at the first tick with a replica, from which the speed is measured.
+    /// The baseline for measuring the speed: the time and `progress.done` at the first tick with a replica.
     first: Option<(MonotonicTime, u64)>,
 }
 
@@ -92,6 +92,7 @@ impl BackfillTracker {
 
         let halted = node.halted.iter().find(|partition| backfill.reads(partition.source()));
         progress.is_complete = has_all_data && halted.is_none() && node.has_started;
+        // Several reasons may apply. The user is shown the first.
         progress.waiting_for = match (halted, loading) {
             (Some(partition), _) => format!("{}, which is halted", node.served.sources.partition_name(*partition)),
             (_, Some(table)) if self.has_read => {

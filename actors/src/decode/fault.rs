@@ -14,7 +14,7 @@ pub struct FieldFault {
     pub(super) kind: FaultKind,
     /// The faulty value, shortened to the length that a message shows.
     pub(super) value: DecodedField<'static>,
-    /// Whether the value is 16 bytes.
+    /// Whether the original value is binary and 16 bytes long, like a UUID.
     pub(super) may_be_uuid: bool,
 }
 
@@ -72,7 +72,7 @@ impl FieldFaults {
             DecodedField::Bytes(bytes) if std::str::from_utf8(bytes).is_ok() => {
                 DecodedField::Text(excerpt(bytes).into())
             }
-            short => short.clone().into_owned(),
+            other => other.clone().into_owned(),
         };
         let may_be_uuid = matches!(fields.get(slot), Some(DecodedField::Bytes(bytes)) if bytes.len() == 16);
         self.list.push(FieldFault { slot, kind, value, may_be_uuid });

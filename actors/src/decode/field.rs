@@ -240,8 +240,8 @@ impl<'a> DecodedField<'a> {
     #[must_use]
     #[inline]
     pub fn event_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
-        let has_unit = rules.unit.is_some() || rules.reading == ReadingVersion::Two;
-        self.time_at_level(rules, has_unit, level)
+        let can_tell_unit = rules.unit.is_some() || rules.reading == ReadingVersion::Two;
+        self.time_at_level(rules, can_tell_unit, level)
     }
 
     /// The value as a timestamp other than the event time. Such a time may be as old as a birthday, so the unit is not
@@ -254,8 +254,8 @@ impl<'a> DecodedField<'a> {
     /// Accepts only the times that format `level` allows, so that nodes of earlier releases decode the record
     /// identically.
     #[inline]
-    fn time_at_level(&self, rules: &FieldRules, has_unit: bool, level: FormatLevel) -> Option<Timestamp> {
-        let time = self.time(rules, has_unit).or_else(|| self.exported_time(rules, level))?;
+    fn time_at_level(&self, rules: &FieldRules, can_tell_unit: bool, level: FormatLevel) -> Option<Timestamp> {
+        let time = self.time(rules, can_tell_unit).or_else(|| self.exported_time(rules, level))?;
         let is_allowed = time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::LATEST_TIMESTAMPS;
         is_allowed.then_some(time)
     }
@@ -269,8 +269,8 @@ impl<'a> DecodedField<'a> {
         civil::parse_exported(&self.text()?)
     }
 
-    /// Parses the value as a time. `has_unit` is set if the unit of a number is declared or may be inferred from its
-    /// size.
+    /// Parses the value as a time. `can_tell_unit` is set if the unit of a number is declared or may be inferred from
+    /// its size.
     ///
     /// The first case that applies decides:
     ///
@@ -278,11 +278,11 @@ impl<'a> DecodedField<'a> {
     /// the unit is Excel's           a day number
     /// the value is a typed time     its count, in the declared unit or else in its own
     /// the field has a pattern       parsed by the pattern
-    /// text or bytes                 a number (only with `has_unit`), else RFC 3339, else a local time in the zone
-    /// a number, with `has_unit`     units since 1970
-    /// a number, without             refused by `reading: 2`; milliseconds for `reading: 1`
+    /// text or bytes                 a number (if `can_tell_unit`), else RFC 3339, else a local time in the zone
+    /// a number, if `can_tell_unit`  units since 1970
+    /// any other number              refused by `reading: 2`; milliseconds for `reading: 1`
     /// ```
-    fn time(&self, rules: &FieldRules, has_unit: bool) -> Option<Timestamp> {
+    fn time(&self, rules: &FieldRules, can_tell_unit: bool) -> Option<Timestamp> {
         let zone = || rules.zone.as_ref().map(|zone| zone.name());
         if rules.unit == Some(TimeUnit::Excel) {
             // Excel's day numbers are local times. A value that is not such a number is parsed as ordinary text.
@@ -296,18 +296,30 @@ impl<'a> DecodedField<'a> {
             (Self::Time { count, unit }, _) => rules.unit.unwrap_or(*unit).timestamp(*count),
             (_, Some(pattern)) => civil::parse_pattern(&self.text()?, pattern, zone()),
             (Self::Text(text), _) => {
-                let number = if has_unit { epoch::parse(text, rules.unit) } else { None };
+                let number = if can_tell_unit { epoch::parse(text, rules.unit) } else { None };
                 number.or_else(|| Timestamp::parse(text).ok()).or_else(|| civil::parse(text, zone()?))
             }
-            (Self::Bytes(_), _) => DecodedField::Text(self.text()?).time(rules, has_unit),
-            // The separate arms for `Int` and `Number` are shortcuts that avoid the conversion to text.
-            (Self::Int(count), _) if has_unit => {
-                rules.unit.unwrap_or(TimeUnit::of_size((*count).into())).timestamp(*count)
-            }
-            _ if has_unit => epoch::parse(&self.text()?, rules.unit),
-            _ if rules.reading == ReadingVersion::Two => None,
-            (Self::Number(text), _) => Timestamp::from_millis(text.parse().ok()?),
-            (Self::Int(count), _) => Timestamp::from_millis(*count),
+            (Self::Bytes(_), _) => DecodedField::Text(self.text()?).time(rules, can_tell_unit),
+            _ => self.time_of_number(rules, can_tell_unit),
+        }
+    }
+
+    /// The last two cases of `time`. The arms for `Int` and `Number` are shortcuts that avoid the conversion to text.
+    #[inline]
+    fn time_of_number(&self, rules: &FieldRules, can_tell_unit: bool) -> Option<Timestamp> {
+        if can_tell_unit {
+            return match self {
+                Self::Int(count) => rules.unit.unwrap_or(TimeUnit::of_size((*count).into())).timestamp(*count),
+                _ => epoch::parse(&self.text()?, rules.unit),
+            };
+        }
+        if rules.reading == ReadingVersion::Two {
+            return None;
+        }
+
+        match self {
+            Self::Number(text) => Timestamp::from_millis(text.parse().ok()?),
+            Self::Int(count) => Timestamp::from_millis(*count),
             _ => Timestamp::from_millis(self.text()?.parse().ok()?),
         }
     }

@@ -41,7 +41,9 @@ impl FormatDecoder {
                 .extracted_fields()
                 .enumerate()
                 .filter(|(_, field)| matches!(field.from, RecordPart::Payload | RecordPart::Schema));
-            PathTree::new(slots, source.explode.as_deref(), source.reading == ReadingVersion::Two)
+            // With lenient reading, a path may continue inside a string that holds JSON.
+            let follows_json = source.reading == ReadingVersion::Two;
+            PathTree::new(slots, source.explode.as_deref(), follows_json)
         };
         Some(match &source.format {
             RecordFormat::Json => return None,
@@ -76,6 +78,7 @@ impl FormatDecoder {
         let Some(csv) = csv else { return "the payload is not UTF-8".to_owned() };
 
         let payload = record.payload.unwrap_or_default();
+        // If the payload is valid with quoting switched off, its quotes are the cause.
         let advice = match CsvValue::validate(payload, &CsvFormat { has_quotes: false, ..csv.clone() }) {
             Some(_) => "if its quotes are ordinary characters, write `quote: none`".to_owned(),
             None => format!("check `columns`, and `delimiter` ({:?})", csv.delimiter),
@@ -114,7 +117,7 @@ impl TextDecoder {
             Some(csv) => CsvValue::validate(payload, csv)?,
             None => CsvValue::Row(vec![CsvValue::Cell(DecodedField::Text(str::from_utf8(payload).ok()?.into()))]),
         };
-        let cells = self.tree.extract(&row, fields);
+        let exploded_indexes = self.tree.extract(&row, fields);
 
         for (slot, kind) in &self.retyped {
             let DecodedField::Text(text) = &fields[*slot] else { continue };
@@ -124,7 +127,7 @@ impl TextDecoder {
                 _ => continue,
             };
         }
-        Some(cells)
+        Some(exploded_indexes)
     }
 }
 

@@ -3,16 +3,22 @@
 //! A *row* is what one event contributes to one view. Rows collect in the open *chunk*, which covers consecutive
 //! offsets, until the caller ends it with `cut`.
 //!
-//! A [`RecordReader`] parses each record. The classifier for the kind of source (`events`, `table` or `row_key`)
-//! decides the outcome, and adds rows to the [`ChunkBuilder`]. Before that, `schemas` loads the schemas that the record
-//! needs, and `erasure` replaces the record if its key was erased.
+//! Each record passes these steps:
 //!
-//! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
-//! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
+//! 1. `schemas` loads the schemas that the record needs.
+//! 2. If the record's key was erased, `erasure` replaces the record by its *remains*: its offset and times.
+//! 3. A [`RecordReader`] parses the record.
+//! 4. A *classifier* decides the outcome, such as late or routed to views, and adds rows to the [`ChunkBuilder`].
 //!
-//! An erased record is replaced by its *remains*: its offset and times. A *derived* source adds looked-up values to the
-//! events of a parent source. In a source with `row_key`, each record replaces an earlier one, and the hidden *row
-//! view* stores the newest record of each key.
+//! The classifier depends on the kind of source:
+//!
+//! - `events` is for plain events, and for *derived* sources, which add looked-up values to the events of a parent.
+//! - `table` is for tables.
+//! - `row_key` is for sources in which each record replaces an earlier one. A hidden *row view* stores the newest
+//!   record of each key.
+//!
+//! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. The
+//! wall clock, other partitions and definitions play no part, so every replay gives the same result.
 
 mod backfill;
 mod chunk_builder;
@@ -221,6 +227,7 @@ impl RecordDecoder {
         if next > self.chunk.position.next {
             self.chunk.position.next = next;
             if let Some(lookups) = self.kind.lookups() {
+                // The skip may pass the first offset of a derived source; see `process`.
                 lookups.pass_start(next, &mut self.chunk.position);
             }
         }

@@ -1,11 +1,14 @@
 //! Decides which reads the lookups of an event need, and interprets their answers (`docs/internals/protocols.md`,
 //! section L, rules R5, R7 and R8).
 //!
-//! A *lookup* reads one table or view for an event of a derived source, and each result that it uses is an *input*. The
-//! caller starts an event with `begin`, then alternates `next_read` and `accept` until the event is complete. A value
-//! that is approximate or was found late gets a *mark*.
+//! A derived source extends each event of its parent with values from other views. A *lookup* reads one table or view
+//! for one event, and each result that it uses is an *input*. The same code serves the *live* loader, which handles new
+//! events, and *fills*, which compute the lookups of past events. An input is *open* if it is to be computed, and
+//! *recorded* if an earlier run has stored a value.
 //!
-//! Each lookup of an event has a *step*, which names its next read. A lookup is `Done` when no further step applies.
+//! The caller starts an event with `begin`, then alternates `next_read` and `accept` until the event is complete. Each
+//! lookup has a *step*, which names its next read, and is `Done` when no further step applies. A *miss* is a read that
+//! finds nothing.
 //!
 //! ```text
 //! step        reads                       follows
@@ -15,12 +18,18 @@
 //! Later       the view's present values   a read at a time that the view does not cover (only live)
 //! ```
 //!
-//! The same code serves the live loader and *fills*, which compute the lookups of past events.
+//! A value that may differ from an exact read gets a *mark*. If several apply, the last in this list wins:
 //!
-//! Marks are ordered by severity: `Awaited` (correct, but found late), `Inexact`, `Rounded`, `Later` (read at the
-//! present time), `Inherited` (from a flagged result) and `Unfilled`. A *repair*, which is an automatic backfill,
-//! recomputes the values marked `Rounded` or worse. An input is *open* if it is to be computed, and *recorded* if an
-//! earlier lookup has stored a value.
+//! ```text
+//! Awaited     correct, but found only by `PresentRow`, so a fill would miss it
+//! Inexact     approximate, and a fill would do no better
+//! Rounded     read at a rounded time
+//! Later       read at the present instead of the event's time
+//! Inherited   read from an approximate result, which a fill may improve
+//! Unfilled    the view was not served yet, or a backfill was changing it
+//! ```
+//!
+//! A *repair*, which is an automatic backfill, recomputes the values marked `Rounded` or worse.
 //!
 //! `Mutation` branches are deliberate bugs that only tests enable.
 
@@ -174,12 +183,7 @@ impl LookupEvaluator {
         let (wanted, wanted_result) = self.definitions.derivations().result_of_input(&self.derived, input)?;
         let wanted_meaning = result_meaning(self.definitions.source_of(wanted), wanted, wanted_result);
 
-        // A table that the backfill is reloading (`stages`) is outdated at all times. Otherwise, the backfill lists the
-        // outdated times of each input.
-        let outdated = self.readable.backfill().and_then(|backfill| match backfill.stages(view) {
-            true => Some(Timestamp::MIN..Timestamp::MAX),
-            false => backfill.fills.get(&self.source)?.outdated.get(&input.id).cloned(),
-        });
+        let outdated = self.outdated_times(view, at);
         let feature = view.features.get(result);
         // The definition changes that added the features behind the result. `has_switched` is true if such a change had
         // a completed backfill.
@@ -195,6 +199,16 @@ impl LookupEvaluator {
         // The two plans may define a result of the same name differently.
         let readable_meaning = result_meaning(self.readable.source_of(view), view, result);
         (readable_meaning == wanted_meaning).then_some((result, found))
+    }
+
+    /// The event times for which a running backfill changes the value that `input` reads from `view`.
+    fn outdated_times(&self, view: &ViewPlan, input: usize) -> Option<Range<Timestamp>> {
+        let backfill = self.readable.backfill()?;
+        let is_table_reloading = backfill.stages(view);
+        if is_table_reloading {
+            return Some(Timestamp::MIN..Timestamp::MAX);
+        }
+        backfill.fills.get(&self.source)?.outdated.get(&self.derived.inputs[input].id).cloned()
     }
 
     /// The plan by which selections are numbered. For the past, it has only the views that are looked up.
@@ -337,7 +351,9 @@ impl LookupEvaluator {
             return;
         }
 
+        // The answer is final. `missed` has one bit for each lookup.
         event.missed |= u32::from(is_miss) << lookup;
+        // All values of the lookup share two marks: one for the time of the read, and one from the inputs of its key.
         let time_mark = if step == LookupStep::Later {
             Some(LookupMark::Later)
         } else if step == LookupStep::PresentRow && !is_miss {

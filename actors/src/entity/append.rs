@@ -27,7 +27,8 @@ pub(crate) fn append_row(shape: &LadderShape, words: &mut [u64], arrival: Incomi
     let row_words = shape.row_words();
     let raw_at = words.len() - raw_len * row_words;
 
-    // Compute the header words as they would be with this row.
+    // Compute the header words as they would be with this row. The upper half of `END` is the index at which the tiles
+    // end, and the lower half is the bit length of the largest number.
     let (weight, end_word) = with_row(words, raw::magnitude(shape, row));
     let tiles_end = (end_word >> 32) as usize;
     let magnitude_bits = end_word as u32;
@@ -47,6 +48,7 @@ pub(crate) fn append_row(shape: &LadderShape, words: &mut [u64], arrival: Incomi
     let Some(position) = positions.find(|[id, ..]| *id == u64::from(partition.0)) else { return false };
 
     advance_position(position, row.head.place.word(), row.head.ts);
+    // The number of raw rows is in the lowest bits.
     words[COUNTS] = counts + 1;
     words[WEIGHT] = weight;
     words[END] = end_word;

@@ -9,7 +9,7 @@ use super::heap::RowTexts;
 use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
 use super::raw::{RawHead, RawRow};
 use super::rows::TileRows;
-use crate::aggregate::ValueCollection;
+use crate::aggregate::{TileCollections, ValueCollection};
 use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 
 /// For each new column of a ladder, its old index; `None` for an added column.
@@ -75,19 +75,7 @@ fn copy_aggregates<M: PageMemory>(
         }
     };
     let old_heap = old.memory.heap();
-    let copy_collections = |old_collections: &[ValueCollection]| {
-        let mut collections = new.empty_collections();
-        for (CollectionSpec { column, collects }, collection) in new.collection_specs.iter().zip(&mut *collections) {
-            if let Some(old_column) = map.0[*column]
-                && let Some(old_index) = old.shape.collection_index(old_column, *collects)
-            {
-                collection.clone_from(&old_collections[old_index]);
-                // The new definition may allow fewer rows in a list, as with a smaller `last_n`.
-                collection.truncate(*collects);
-            }
-        }
-        collections
-    };
+    let copy_collections = |old_collections: &[ValueCollection]| move_collections(old.shape, new, map, old_collections);
 
     let has_collections = !new.collection_specs.is_empty();
     if new.lifetime {
@@ -97,6 +85,7 @@ fn copy_aggregates<M: PageMemory>(
         }
     }
 
+    // `index` counts the tiles of all levels. The last level has the oldest tiles.
     let mut index = 0;
     for level in (0..new.levels.len()).rev() {
         for _ in 0..old.level_len(level) {
@@ -131,7 +120,27 @@ fn copy_raw_rows<M: PageMemory>(old: &EntityPage<'_, M>, page: &mut EntityPage<'
     }
 }
 
-/// Converts the stored rows of a tile, if any.
+/// Converts the collections of a tile or of the lifetime aggregate. A collection that is new starts empty.
+fn move_collections(
+    old: &LadderShape,
+    new: &LadderShape,
+    map: &ColumnRemap,
+    old_collections: &[ValueCollection],
+) -> TileCollections {
+    let mut collections = new.empty_collections();
+    for (CollectionSpec { column, collects }, collection) in new.collection_specs.iter().zip(&mut *collections) {
+        if let Some(old_column) = map.0[*column]
+            && let Some(old_index) = old.collection_index(old_column, *collects)
+        {
+            collection.clone_from(&old_collections[old_index]);
+            // The new definition may allow fewer rows in a list, as with a smaller `last_n`.
+            collection.truncate(*collects);
+        }
+    }
+    collections
+}
+
+/// Converts the stored rows of a tile. A tile that had too many rows to store them stays without rows.
 fn move_rows(old: &LadderShape, new: &LadderShape, map: &ColumnRemap, rows: &TileRows) -> TileRows {
     let Some(stored) = rows.stored(old) else { return TileRows::TooMany };
     let mut moved = TileRows::default();

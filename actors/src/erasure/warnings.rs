@@ -33,6 +33,8 @@ pub fn shared_record_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<
 /// Why a record with this key may also contain events of other entities, or `None` if it cannot.
 fn why_shared(source: &SourcePlan, key: &NamedKey) -> Option<String> {
     let name = &key.join_key;
+    // A lookup may name another entity than the record's own, such as the recipient of a payment. Erasing the recipient
+    // then removes the payer's event.
     let is_declared_without_lookup = source.past.keys.declared.contains(&NamedKey { lookup: None, ..key.clone() });
     if !is_declared_without_lookup {
         return Some(format!("looks up `{name}` by another field than the record's own key"));

@@ -126,7 +126,8 @@ impl FeedOutbox {
 
         if fed_nodes > 0 {
             let pause = Span(PAUSE_PER_NODE.0 * fed_nodes).min(PAUSE_MAX);
-            // A token bucket: `next_read` may lag by up to `BURST`, and pauses use up that lag first.
+            // After a quiet period, counting starts at `now - BURST`. With pauses of 1 ms, about 100 reads then pass
+            // before `next_read` reaches the present and the thread has to wait.
             self.next_read = self.next_read.clamp(now - BURST, now) + pause;
         }
         bundles

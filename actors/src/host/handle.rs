@@ -1,7 +1,10 @@
 //! The handle for sending messages to a shard actor, with permits for backpressure.
 //!
-//! A shard holds the entities of several key ranges. Long operations run in *slices* of one message each, so that reads
-//! and frames of new rows are handled in between.
+//! A shard holds the entities of several key ranges. New rows arrive in *frames*, which the handle buffers and sends in
+//! batches. Each batch, and most requests, hold a semaphore permit until the shard has handled them. So callers wait
+//! when the shard falls behind.
+//!
+//! Long operations run in *slices* of one message each, so that reads and frames are handled in between.
 //!
 //! A *page* is the state of one entity. Unused entities may be *evicted* to a store on the local disk.
 
@@ -264,6 +267,7 @@ impl ShardHandle {
         at_least: OffsetVector,
     ) -> Result<RangePositions, ShardStopped> {
         let at_least = Arc::new(at_least);
+        // The frames that reach these offsets must not stay in the buffer, or the reply would wait for them.
         self.mailbox.await_offsets(&at_least);
         self.call(|reply| ShardMessage::Positions(ranges, at_least, reply)).await
     }

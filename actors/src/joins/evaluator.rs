@@ -122,15 +122,19 @@ impl<'p> JoinedEvaluator<'p> {
         known.drain(self.view.inputs.len()..).map(|result| result.map(Cow::into_owned)).collect()
     }
 
+    /// Reads all inputs of a row. An entity that is not found counts as one without events, so its count is 0, not
+    /// null.
     fn inputs<'r>(&self, row: JoinedRow<'_, 'r>) -> SmallVec<[JoinReading<'r>; 4]> {
-        let read_input = |(input, empty): (&JoinInput, &FeatureReading)| {
+        let read_input = |(input, without_events): (&JoinInput, &FeatureReading)| {
             let reading =
                 (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or_else(|| NULL.map(Cow::Owned));
             match reading.status {
                 ValueStatus::NotFound if enabled(Mutation::J3MissingIsNull) => NULL.map(Cow::Owned),
-                ValueStatus::NotFound => {
-                    FeatureReading { value: Cow::Owned(empty.value.clone()), status: empty.status, ..reading }
-                }
+                ValueStatus::NotFound => FeatureReading {
+                    value: Cow::Owned(without_events.value.clone()),
+                    status: without_events.status,
+                    ..reading
+                },
                 _ => reading,
             }
         };
@@ -161,8 +165,8 @@ fn inherit(
         ValueStatus::OutOfRange => 4,
     };
     // A null result is never reported as defaulted, even if one of its inputs was.
-    let has_no_default = status == ValueStatus::Defaulted && *reading.value.borrow() == Value::Null;
-    if severity(status) > severity(reading.status) && !has_no_default {
+    let is_defaulted_null = status == ValueStatus::Defaulted && *reading.value.borrow() == Value::Null;
+    if severity(status) > severity(reading.status) && !is_defaulted_null {
         reading.status = status;
     }
 

@@ -1,15 +1,16 @@
-//! Claims a range: reads its manifest and, if the range is free, writes the next epoch and the new owner.
+//! Makes this *incarnation* (run of a node's process) the owner of a key range.
 //!
-//! The *manifest* is the stored object with a range's owner, offsets and snapshot parts. A range is also free if its
-//! owner's lease was ended by another node (fenced). A range from a split has no manifest at first, so its claim
-//! derives one from the parent's manifest (PROTOCOLS H2).
+//! A range's *manifest* is the stored object with its owner, offsets and snapshot parts. An *epoch* in the manifest
+//! numbers the successive owners. A claim reads the manifest and, if the range is free, writes the next epoch and the
+//! new owner. The write is conditional on the version that was read, so each epoch has exactly one owner.
 //!
-//! Invariant: epochs increase by one and each has one owner, because the write is conditional on the version read.
+//! A range is free if it has no owner, or if another node has *fenced* (ended) the owner's lease. In a transfer, the
+//! owner *releases* the range to one target, which reserves the range for that target.
 //!
-//! An *epoch* numbers the successive owners of a range. An *incarnation* is one run of a node's process. `Mutation`
-//! branches are deliberate bugs that only tests enable.
+//! A range from a split has no manifest at first, so its claim derives one from the parent's manifest (H2 in
+//! `docs/internals/protocols.md`).
 //!
-//! PROTOCOLS is `docs/internals/protocols.md`.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
@@ -86,7 +87,8 @@ pub struct RangeClaim {
 
 #[derive(Clone, Debug)]
 enum ClaimPhase {
-    /// Reads the manifest of `range`. `reading` is the request in flight, and `due` the time of the next attempt.
+    /// Reads the manifest of `range`, which is the claimed range or its parent. `reading` is the request in flight, and
+    /// `due` the time of the next attempt.
     Reading {
         range: RangeId,
         reading: Option<RequestId>,
@@ -161,14 +163,11 @@ impl RangeClaim {
             (ClaimPhase::Reading { range, reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
                 let range = *range;
                 *reading = None;
-                let found = match outcome {
-                    GetOutcome::Unavailable => return true,
-                    GetOutcome::Absent => None,
-                    GetOutcome::Found(object) => Some(object),
-                };
-                let next_phase = match found {
-                    Some(object) => self.on_manifest_found(range, object, fenced, out),
-                    None => self.on_manifest_absent(range, out),
+                let next_phase = match outcome {
+                    GetOutcome::Found(object) => self.on_manifest_found(range, object, fenced, out),
+                    GetOutcome::Absent => self.on_manifest_absent(range, out),
+                    // The phase stays, so `advance` repeats the read.
+                    GetOutcome::Unavailable => None,
                 };
                 if let Some(phase) = next_phase {
                     self.phase = phase;

@@ -1,26 +1,35 @@
-//! The ownership engine runs protocols B (definitions activation) and C (range ownership) for one node. The engine
-//! starts an incarnation (one run of the process), renews its lease, follows the control log, and claims, commits and
-//! transfers ranges. Each step is a separate state machine, which the engine only sequences.
+//! Decides which key ranges this node owns, and agrees with the other nodes on when new definitions take effect. Each
+//! task has its own state machine. The engine routes inputs to these machines, and does no I/O itself.
 //!
-//! - The *lease* is an incarnation's time-limited right to write. A *takeover* *fences* (ends) the lease of another.
-//! - The *control log* is the numbered list of changes to the cluster. Every node follows it as a *participant*, and
-//!   the node that proposes an entry is its *coordinator*. An undecided entry *holds* (pauses) ingest on all nodes.
-//! - A range's *manifest* names its owner and its snapshot. A *claim* changes the owner, and a *commit* the snapshot.
+//! # Calling the engine
 //!
-//! A change is proposed in *attempts*. An attempt first checks that all manifests have the *control index* (entry
-//! number) in force, and then writes the entry. Each node pauses, and sends a *report* of the offsets that it has
-//! reached. The entry is activated at the furthest of these offsets, or aborted if a report is missing. An *amendment*
-//! is an entry that changes only metadata.
-//!
-//! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and
-//! calls [`OwnershipEngine::tick`] at least every 50 ms, or at [`OwnershipEngine::rests_until`]. Each effect is
-//! returned once, and late replies are dropped by their id.
+//! The caller invokes an input method with its monotonic time, and executes the returned [`OwnershipEffect`]s in order.
+//! The caller also calls [`OwnershipEngine::tick`] at least every 50 ms, or at [`OwnershipEngine::rests_until`]. No
+//! effect is returned twice, and late replies are dropped by their id.
 //!
 //! Most input methods pass a closure to `dispatch`. This runs the closure, advances all state machines, and returns the
-//! effects that they have appended to `out`. After the lease is lost, the closure is not run.
+//! effects that they have appended to `out`.
 //!
-//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and
-//! `part_references`.
+//! # Owning ranges (protocol C)
+//!
+//! An engine serves one *incarnation*, which is one run of a node's process. The incarnation holds a *lease*, its
+//! time-limited right to write. After the lease is lost, `dispatch` no longer runs its closure. When another
+//! incarnation fails, a *takeover* *fences* (ends) the lease of the failed one.
+//!
+//! A range's *manifest* names its owner and its snapshot. A *claim* changes the owner, and a *commit* the snapshot.
+//!
+//! # Changing the cluster (protocol B)
+//!
+//! The *control log* lists the changes to the cluster, and the *control index* numbers its entries. Every node follows
+//! the log as a *participant*. The node that proposes a change is its *coordinator*, and makes *attempts*:
+//!
+//! 1. The coordinator checks that all manifests have the control index in force, and writes the entry.
+//! 2. Each node *holds* (pauses) its ingest, and sends a *report* of the offsets that it has reached.
+//! 3. The entry is activated at the furthest of these offsets, or aborted if a report is missing.
+//!
+//! An *amendment* is an entry that changes only metadata.
+//!
+//! Parts: `start` (boot sequence), `dispatch`, `ranges` (creation and splits), `idle_ranges` and `part_references`.
 //!
 //! The protocols are specified in `docs/internals/protocols.md`.
 
@@ -102,7 +111,8 @@ pub struct OwnershipEngine {
     unreported: Vec<Incarnation>,
     /// The state machine of each range, by range index. Empty until genesis (the first control entry) is known.
     ownerships: Vec<RangeOwnership>,
-    /// The control index under which no range was being claimed, written or transferred. An input to a range clears it.
+    /// Caches the finding that no range is being claimed, written or transferred. The finding holds only for the
+    /// control index stored with it, and any input to a range clears it.
     ranges_at_rest: Option<ControlIndex>,
     /// The number of store replies to ranges until the next *sweep*, which advances the state machines of all ranges.
     /// With thousands of ranges, a sweep after each reply would take quadratic time.
@@ -367,6 +377,7 @@ impl OwnershipEngine {
         self.dispatch(now, |_, _| {})
     }
 
+    /// Handles a reply of the object store. Only some replies advance all ranges; see `replies_until_sweep`.
     pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply) -> Vec<OwnershipEffect> {
         let sweep = self.sweep_after(reply);
         self.dispatch_with(now, sweep, |engine, out| {
@@ -550,6 +561,7 @@ impl OwnershipEngine {
     /// Starts polling the lease of a suspected incarnation, which shortens a later takeover.
     pub fn suspect(&mut self, now: MonotonicTime, incarnation: Incarnation) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| {
+            // A new takeover only watches the lease, until `report_down` is called.
             engine.takeover(now, incarnation);
         })
     }

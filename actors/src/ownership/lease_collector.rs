@@ -134,14 +134,16 @@ impl LeaseCollector {
         match &mut self.phase {
             LeasePhase::Idle { until } => (*until < now).then(|| LeasePhase::Surveying(LeaseSurvey::new())),
             LeasePhase::Surveying(survey) => {
-                let mut old = superseded(&survey.finish(now, ended, out)?, self.settings.age);
+                // `finish` adds the survey's findings to `ended`, and returns `None` while the survey still runs.
+                let listed = survey.finish(now, ended, out)?;
+                let mut old = superseded(&listed, self.settings.age);
                 self.abandoned = old.iter().copied().filter(|holder| !ended.contains(*holder)).collect();
                 old.retain(|holder| ended.contains(*holder));
                 Some(if old.is_empty() { idle } else { LeasePhase::Expiring { old } })
             }
             LeasePhase::Expiring { old } if ended.have_all_stopped(now) => {
-                // The guard covers only the holders that `ended` lists now. A candidate that is no longer listed is not
-                // known to have stopped.
+                // `ended` is shared with the engine, and may have forgotten a candidate since the survey. Nothing
+                // proves that such a holder has stopped, so its lease stays.
                 old.retain(|holder| ended.has_stopped(now, *holder));
                 let manifests = BatchGet::keys(RangeId::split_evenly(ranges).into_iter().map(ObjectKey::Manifest));
                 Some(LeasePhase::Reading { old: std::mem::take(old), manifests })

@@ -11,8 +11,9 @@
 //! successor acts after about 2.85 s.
 //!
 //! A renewal is normally a write. From format level 3 on (the cluster-wide version of stored data), it is enough to
-//! read the lease and find it unchanged. A successor therefore changes the lease before it starts to wait, which makes
-//! all later reads fail as renewals.
+//! read the lease and find it unchanged. A successor cannot observe such reads, so it first sets the lease's state to
+//! `Asked`, and only then starts to wait. The holder's next read finds a changed lease, and so renews nothing. A holder
+//! that is alive answers by writing the lease again.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 //!
@@ -72,7 +73,7 @@ pub struct LeaseHolder {
     nonces: NonceGenerator,
     state: HolderState,
     /// For each `ProgressSource`, whether it has reported progress since the last renewal was sent.
-    fresh: [bool; 3],
+    has_progressed: [bool; 3],
     /// When the last renewal was sent, successful or not.
     last_attempt: MonotonicTime,
     /// Whether the next write releases the lease.
@@ -132,7 +133,7 @@ impl LeaseHolder {
             requests,
             nonces,
             state,
-            fresh: [false; 3],
+            has_progressed: [false; 3],
             last_attempt: MonotonicTime::MIN,
             leaving: false,
         }
@@ -150,7 +151,7 @@ impl LeaseHolder {
             requests,
             nonces,
             state,
-            fresh: [true; 3],
+            has_progressed: [true; 3],
             last_attempt: MonotonicTime::MIN,
             leaving: false,
         }
@@ -220,7 +221,7 @@ impl LeaseHolder {
     }
 
     pub fn report_progress(&mut self, source: ProgressSource) {
-        self.fresh[source as usize] = true;
+        self.has_progressed[source as usize] = true;
     }
 
     /// Releases the lease, so that successors need not wait. Effects must have stopped and all ranges must be released.
@@ -284,12 +285,12 @@ impl LeaseHolder {
 
         let is_due = renewing.is_none() && now - self.last_attempt >= LEASE_RENEW_EVERY;
         // A node with a stalled data path must not keep renewing its lease.
-        let is_stalled = self.fresh.contains(&false);
+        let is_stalled = self.has_progressed.contains(&false);
         if !is_due || is_stalled {
             return;
         }
 
-        self.fresh = [false; 3];
+        self.has_progressed = [false; 3];
         let may_renew_by_reading = self.lease.renewal == LeaseRenewal::Read && self.lease.record == self.record;
         if may_renew_by_reading {
             *renewing = Some(PendingRenewal::ReadDue { due: now });
@@ -372,19 +373,23 @@ impl LeaseHolder {
         let is_asked = state == Some(LeaseState::Asked)
             || (state == Some(LeaseState::Fenced) && enabled(Mutation::C10AnswersFence));
 
-        match (&mut self.state, object) {
-            (HolderState::Held { renewing, .. }, _) if is_asked && enabled(Mutation::C11IgnoresQuestion) => {
-                *renewing = None;
+        if is_asked
+            && let Some(object) = object
+            && let HolderState::Held { etag, renewing, .. } = &mut self.state
+        {
+            *renewing = None;
+            if enabled(Mutation::C11IgnoresQuestion) {
+                return;
             }
-            (HolderState::Held { etag, renewing, .. }, Some(object)) if is_asked => {
-                etag.clone_from(&object.etag);
-                *renewing = None;
-                out.push(OwnershipEffect::Asked);
-                self.write(if self.leaving { LeaseState::Released } else { LeaseState::Active }, out);
-            }
-            _ if state == Some(LeaseState::Fenced) => self.state = HolderState::Lost(LeaseLoss::Fenced),
-            _ => self.state = HolderState::Lost(LeaseLoss::Foreign),
+            // The answer must replace exactly the version that asks.
+            etag.clone_from(&object.etag);
+            out.push(OwnershipEffect::Asked);
+            self.write(if self.leaving { LeaseState::Released } else { LeaseState::Active }, out);
+            return;
         }
+
+        let loss = if state == Some(LeaseState::Fenced) { LeaseLoss::Fenced } else { LeaseLoss::Foreign };
+        self.state = HolderState::Lost(loss);
     }
 }
 

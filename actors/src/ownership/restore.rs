@@ -96,20 +96,7 @@ impl RangeRestore {
         // Each `reads.done()?` returns while the store has not answered.
         match &self.phase {
             RestorePhase::Due(due) => (*due <= now).then(|| read_manifest(range)),
-            RestorePhase::Manifest(requested, reads) => {
-                let key = ObjectKey::Manifest(*requested);
-                let Some(object) = reads.done()?.get(&key)? else {
-                    return Some(self.after_missing_manifest(*requested, now, out));
-                };
-                let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else {
-                    return Some(retry_later());
-                };
-                Some(match manifest.owner.map(ObjectKey::Lease) {
-                    Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
-                    // `for_child` turns a parent's manifest into one for `range`, and leaves the range's own as it is.
-                    None => parts_of(manifest.for_child(range)),
-                })
-            }
+            RestorePhase::Manifest(requested, reads) => self.after_manifest_read(*requested, reads.done()?, now, out),
             RestorePhase::Lease(manifest, key, reads) => {
                 let mut manifest = manifest.clone();
                 if let Some(object) = reads.done()?.get(key)? {
@@ -119,6 +106,7 @@ impl RangeRestore {
                     if lease.record.is_newer_than(&manifest) {
                         return Some(retry_later());
                     }
+                    // Adopt the lease's positions for the range, if they are later.
                     lease.record.raise(&mut manifest);
                 } else if self.missing_lease.as_ref() != Some(key) {
                     // When another node takes the range over, it moves the lease's positions into a new manifest, and
@@ -147,6 +135,30 @@ impl RangeRestore {
             }
             RestorePhase::Ended => None,
         }
+    }
+
+    /// The next phase after the store has answered the read of the manifest of `requested`.
+    fn after_manifest_read(
+        &self,
+        requested: RangeId,
+        fetched: &FetchedObjects,
+        now: MonotonicTime,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Option<RestorePhase> {
+        let key = ObjectKey::Manifest(requested);
+        // Every requested key has an entry, which is `None` if the object does not exist.
+        let Some(object) = fetched.get(&key)? else {
+            return Some(self.after_missing_manifest(requested, now, out));
+        };
+        let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else {
+            return Some(retry_after(now));
+        };
+
+        Some(match manifest.owner.map(ObjectKey::Lease) {
+            Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
+            // `for_child` turns a parent's manifest into one for this range, and leaves the range's own as it is.
+            None => parts_of(manifest.for_child(self.range)),
+        })
     }
 
     /// The next phase if the store has no manifest for `requested`, which is the restored range or its parent.

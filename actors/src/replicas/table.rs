@@ -1,12 +1,17 @@
-//! The state machine of all replicas of a node (PROTOCOLS F).
+//! The state machine of all replicas of a node (PROTOCOLS F). A *replica* is the node's copy of one key range's state,
+//! and lives in a *shard*. A replica is restored from a snapshot, catches up with the log, and then serves reads.
 //!
 //! ```text
 //! Absent -> Restoring -> CatchingUp -> Serving -> Draining (no longer needed) -> Absent
 //!                                              -> Detaching (to be restored again) -> Absent
 //! ```
-//! A replica is *attached*, or *fed*, while log readers send it rows. A range's *role* is what the ownership protocol
-//! requires of this node, and its *demand* is what placement requires: `Hold` means that the range is placed here. A
-//! range is *recovering* from the start of the node, or the loss of its shard, until it serves.
+//!
+//! A replica is *attached*, or *fed*, while log readers send it rows. The node restores a range for one of three
+//! reasons:
+//!
+//! - The range is *recovering*: the node has started, or has lost the range's shard, and the range does not serve yet.
+//! - The ownership protocol assigns the node a *role* for the range, such as owner.
+//! - Placement, which spreads the ranges over the nodes, puts the range here. The range's *demand* is then `Hold`.
 //!
 //! Inputs only record facts; [`ReplicaTable::advance`] starts what follows from them. A restore is never cancelled, and
 //! a range gets no other until it has ended, so that only one task at a time changes a range.
@@ -147,8 +152,8 @@ impl ReplicaTable {
         self.is_at_rest = false;
 
         let is_in_restore = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
-        // The restore has succeeded if it returned positions for exactly its ranges.
-        if !restore.is_void && self.ranges_where(is_in_restore).iter().eq(positions.keys().copied()) {
+        let has_all_ranges = || self.ranges_where(is_in_restore).iter().eq(positions.keys().copied());
+        if !restore.is_void && has_all_ranges() {
             self.change(is_in_restore, |entry| entry.stage = ReplicaStage::CatchingUp(id));
             self.has_started = true;
             self.commands.push_back(ReplicaCommand::Attach { id, positions });

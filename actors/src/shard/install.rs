@@ -12,7 +12,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{PartitionPositions, all_offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::varint::CorruptState;
@@ -97,13 +97,15 @@ impl Shard {
         let Some(at) = self.ranges.find_range(range) else { return };
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
-        // Backfills have positions too, under partition ids of their own. Move those of ended backfills to their ends.
+        // A range tracks its progress in a backfill as a position in a virtual partition, one for each real partition.
+        // A backfill that has ended has nothing left to read, so move these positions past it.
         pass_ended_backfills(&state.layout.plan, &mut positions);
-        // `live` maps the partition id of a backfill to that of the log.
+        // Drop the event ids that are too old at the new positions. Ids are stored by real partition, which `live`
+        // returns.
         for partition in positions.keys() {
             state.expire_ids(partition.live(), &positions);
         }
-        // Ranges with equal positions share them as one frontier.
+        // Ranges with equal positions share one copy of them, called a frontier. Move the range to its new frontier.
         let frontier = self.frontiers.join(positions);
         self.frontiers.leave(std::mem::replace(&mut state.frontier, frontier));
     }
@@ -146,19 +148,25 @@ impl Shard {
         for page in &part.pages {
             insert_page(state, &mut self.slab, page, mark)?;
         }
-        for list in &head.ids {
-            let first_new_offset =
-                if is_base { 0 } else { first_id_after(&state.layout.plan, list.partition, list.view, &before) };
-            for known in list.known.iter().filter(|known| known.place.offset() >= first_new_offset) {
-                state.ids.insert(list.partition, list.view, *known);
-            }
-        }
+        insert_event_ids(state, part, if is_base { None } else { Some(&before) });
 
         state.set_rows(head.rows.clone());
         // The next delta has the changes from these positions on.
         state.marks = GenerationStarts::at(&head.positions);
         self.advance_to(range, &head.positions);
         Ok(())
+    }
+}
+
+/// Adds the part's event ids to the range. For a delta, `installed_until` has the offsets of the previous part, and the
+/// ids before these offsets are skipped.
+fn insert_event_ids(state: &mut RangeState, part: &RangeSnapshot, installed_until: Option<&OffsetVector>) {
+    for list in &part.head.ids {
+        let first_new_offset =
+            installed_until.map_or(0, |offsets| first_id_after(&state.layout.plan, list.partition, list.view, offsets));
+        for known in list.known.iter().filter(|known| known.place.offset() >= first_new_offset) {
+            state.ids.insert(list.partition, list.view, *known);
+        }
     }
 }
 

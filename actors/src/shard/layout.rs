@@ -1,12 +1,14 @@
 //! A plan prepared for execution in a shard: the shapes of all ladders, and how each feature is computed.
 //!
-//! A *ladder* is a series of time tiles, from fine and recent to coarse and old. A *page* has the tiles of one entity,
-//! and the ladder's *shape* describes its memory layout. T is the maximum event time of a view's source, which
-//! determines the boundaries between the levels of a ladder, and so which rows are *folded* (merged) into tiles.
+//! A *tile* aggregates one slice of time. For each column, a tile has a *cell* of numeric accumulators, and may have
+//! *collections* such as sketches and lists. A *ladder* arranges tiles in levels, from fine and recent to coarse and
+//! old. A *page* holds one entity's ladder, and the ladder's *shape* describes the memory layout of its pages.
 //!
-//! A tile has a *cell* of numeric accumulators for each column, and may have *collections* such as sketches and lists.
-//! A *group* is a set of windows that are evaluated in one pass. The *results* of a view are its features, followed by
-//! the formulas that are derived from them.
+//! T is the maximum event time of a view's source. As T advances, the boundaries between the levels move, and older
+//! data is *folded* (merged) into coarser tiles.
+//!
+//! The *results* of a view are its features, followed by the formulas that are derived from them. A *group* is a set of
+//! windows that a read evaluates in one pass.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -74,7 +76,7 @@ pub(crate) struct FeatureLayout {
     /// Set if the value can be computed from the [`crate::aggregate::BasicStatistics`] of the window at the evaluation
     /// time, which is the fast path.
     pub(crate) basic: Option<BasicSlots>,
-    /// Values at earlier evaluation times have partial coverage.
+    /// The first evaluation time at which the feature has all its events. Earlier values have partial coverage.
     pub(crate) whole_from: Timestamp,
     /// How far back the feature's windows extend; `None` if that is unbounded.
     pub(crate) reach: Option<LadderLevel>,

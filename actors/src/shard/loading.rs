@@ -104,7 +104,8 @@ impl RestoreStage {
             if !columns.is_identity(old, new) {
                 decoded.page = remap(&EntityPage::open(old, &mut decoded.page), new, columns);
             }
-            // After an appending import, two old ladders map to one new ladder, and their pages are merged.
+            // An import that adds events builds them in a hidden copy of each ladder. Both the ladder and its copy then
+            // map to one new ladder, and their pages are merged.
             match entity.iter_mut().find(|other| other.ladder == *to && other.key == decoded.key) {
                 Some(other) => {
                     let added = &mut EntityPage::open(new, &mut decoded.page);
@@ -133,8 +134,9 @@ pub struct RangeAssembler {
 }
 
 impl RangeAssembler {
-    /// `shard` must contain only the range, without pages. `plans` lists the plan of each part, then the plans to which
-    /// the range was switched.
+    /// `shard` is a temporary shard, from which the assembler takes the range's initial state. This shard must contain
+    /// only the range, without pages. `plans` lists the plan of each part, then the plans to which the range was
+    /// switched.
     #[must_use]
     pub fn new(mut shard: Shard, plans: Vec<Arc<Plan>>) -> Option<Self> {
         // The newest event times that the range has applied, from which each ladder's time limits (bounds) follow.
@@ -164,6 +166,9 @@ impl RangeAssembler {
     }
 
     /// Adds all pages with one hash, each with the number of its part, in the order of the parts.
+    ///
+    /// For example, part 0 has plan 3, part 1 has plan 4, and the node runs plan 5. The pages of part 0 are converted
+    /// to plan 4. The pages of part 1 replace those of the same ladders, and all are then converted to plan 5.
     ///
     /// # Errors
     /// A page is invalid.

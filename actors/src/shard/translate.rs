@@ -5,8 +5,11 @@
 //! (a filter and an input), from the control index `since` on.
 //!
 //! After a switch of plans, pages have only the new plan's columns, while records before the activation are still
-//! decoded under the old plan. Such a row feeds a column exactly if the column's `since` is at most the row's control
-//! index. The old plan then has the same measure under the same id.
+//! decoded under the old plan. Such a row feeds only the columns that already existed under its plan. Measures may have
+//! moved, so they are matched by id.
+//!
+//! For example, plan 4 has the measures `[fee, amount]`, and plan 5 has `[amount, tip]`. In a row of plan 4, `amount`
+//! moves from index 1 to 0, and `fee` is dropped. The column of `tip` has `since` 5, and ignores the row.
 
 use featuregrid_protocol::ids::ControlIndex;
 
@@ -87,18 +90,16 @@ impl RowTranslation {
     }
 }
 
-/// For each of all views of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
-pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<RowTranslation>>)>> {
+/// A view's index in the new plan, and a translation for each of its ladders. A ladder with `None` ignores old rows.
+type ViewTranslation = (usize, Vec<Option<RowTranslation>>);
+
+/// One entry for each of `old.all_views()`, which is `None` if the view was removed.
+pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<ViewTranslation>> {
     old.all_views().enumerate().map(|(index, view)| view_translations(old, new, index, view)).collect()
 }
 
 /// The entry of `translations` for `view`, which has `index` among all views of `old`.
-fn view_translations(
-    old: &Plan,
-    new: &Plan,
-    index: usize,
-    view: &ViewPlan,
-) -> Option<(usize, Vec<Option<RowTranslation>>)> {
+fn view_translations(old: &Plan, new: &Plan, index: usize, view: &ViewPlan) -> Option<ViewTranslation> {
     // The views from `first_view` on are prepared views: hidden ones in which a backfill builds ladders for a served
     // view.
     let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);

@@ -54,7 +54,8 @@ impl RangeSchedule {
         self.applied = self.applied_next;
         // Counting from the due time keeps the ranges spread out, even if an attempt began late. But an attempt may
         // also begin early, because of the number of log records. The interval then counts from its start.
-        self.due = now.max(self.due.min(begun) + interval);
+        let interval_start = self.due.min(begun);
+        self.due = now.max(interval_start + interval);
     }
 }
 

@@ -1,4 +1,7 @@
-//! The encoding of records in a table loader's external sort, and a visitor that reads them back key by key.
+//! Encodes the records of a table for sorting on disk, and reads them back key by key.
+//!
+//! A table's *loader* copies a source (files or a topic) to the *table log*. To find the rows that have changed, the
+//! loader sorts the records of both by key. A *dead letter* is a record that cannot be used.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::table_log::TableRecord;
@@ -73,8 +76,9 @@ impl SpooledRecord {
     /// The origin of a record that the table log has already.
     pub(super) const OF_LOG: u32 = u32::MAX;
 
-    /// The origin of a topic record that the loader will copy later, when it resumes reading at its saved position. The
-    /// comparison of the whole topic with the table, which runs first, skips the record's key.
+    /// The origin of a topic record that lies beyond the loader's saved position. The loader first compares the whole
+    /// topic with the table, and then follows the topic from that position. The second step will copy this record, so
+    /// the comparison skips its key.
     pub(super) const FOLLOWED_NEXT: u32 = u32::MAX - 1;
 
     pub(super) fn key_order(&self) -> u64 {

@@ -1,6 +1,8 @@
-//! Decodes batches of records out of order, so that several threads can share the decoding for a training set. A
-//! *draft* is a record that was decoded ahead of its turn. The checks that depend on earlier records, such as lateness,
-//! follow when the batch is added to the history. Records without a draft are decoded again at that point.
+//! Decodes batches of records out of order, so that several threads can share the decoding for a training set.
+//!
+//! A *draft* is a record that was decoded ahead of its turn. The batches are later added in order to the
+//! `TrainingHistory`, which collects the rows of all events. The checks that depend on earlier records, such as
+//! lateness, are made only then. Records without a draft are decoded again at that point.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -80,6 +82,7 @@ impl RecordDrafter {
         // Only a replayed dead letter has a rejected offset. Such a record gets no draft, because whether it counts
         // depends on the records before it.
         if record.headers.rejected_offset().is_none() {
+            // If events are ordered by time instead of arrival, all are exempt from the lateness check.
             let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
             self.draft(origin, record.offset, record.log_timestamp, record.admit, |decoder| decoder.record(&record));
         }

@@ -1,4 +1,7 @@
 //! The audit log. A thread of its own writes it, so that a slow disk holds up only the calls that it must record.
+//!
+//! Refusals are rate-limited by address. Of 25 refusals in one second, the first 10 are written at once. The last is
+//! withheld until the next second, and is then written with `suppressed: 14` for those in between.
 
 use std::collections::HashMap;
 use std::fs::{File, OpenOptions};

@@ -32,7 +32,7 @@ pub(crate) enum CallerCredential {
 pub(crate) struct BadCredential {
     /// The reason, which is logged but never sent to the caller.
     pub(crate) reason: String,
-    /// The issuer whose newer keys could accept the credential.
+    /// Set if newer keys could accept the credential: the issuer's key cache, which `identify` then refreshes.
     keys: Option<Arc<IssuerKeys>>,
     /// Whether the credential may be valid, but this node lacks the keys to verify it.
     pub(crate) is_undecided: bool,
@@ -180,14 +180,14 @@ impl CallerAuthenticator {
         // The error to return if no entry accepts the JWT. A failed verification takes precedence over missing keys.
         let mut rejection = None;
         for trusted in &rules.issuers {
-            let keys = self.keys.of(&trusted.source);
+            let key_cache = self.keys.of(&trusted.source);
             // Skip the entries of other issuers.
-            if !keys.may_be(&jwt.issuer) {
+            if !key_cache.may_be(&jwt.issuer) {
                 continue;
             }
-            let Some(set) = keys.usable(now) else {
+            let Some(set) = key_cache.usable(now) else {
                 let reason = format!("the issuer `{}` has not supplied its keys", trusted.name);
-                rejection.get_or_insert(BadCredential { reason, keys: Some(keys), is_undecided: true });
+                rejection.get_or_insert(BadCredential { reason, keys: Some(key_cache), is_undecided: true });
                 continue;
             };
 
@@ -197,13 +197,18 @@ impl CallerAuthenticator {
                         matches!(subject, GrantSubject::Claim { issuer, claim, value }
                             if *issuer == trusted.name && has_claim(&claims, claim, value))
                     });
-                    return Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: Some((keys, set)), end });
+                    return Ok(CachedIdentity {
+                        identity,
+                        rules: Arc::clone(rules),
+                        keys: Some((key_cache, set)),
+                        end,
+                    });
                 }
                 Err(why) => {
                     // `blames_keys` means that no known key verifies the signature, so newer keys might.
                     rejection = Some(BadCredential {
                         reason: why.reason,
-                        keys: why.blames_keys.then_some(keys),
+                        keys: why.blames_keys.then_some(key_cache),
                         is_undecided: why.blames_keys && jwt.may_be_newer_than(&set, now),
                     })
                 }

@@ -71,6 +71,13 @@ impl AccessSettings {
         let mut exposed = self.ports.clone();
         exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
 
+        let rules = self.watch_rules(exposed)?;
+        let tls_ports = ClientApi::ALL.into_iter().filter(|api| !is_plain(api)).collect();
+        Ok((rules, tls_ports))
+    }
+
+    /// Loads the rules now and after each change of the file. Rules are refused unless all `exposed` ports are open.
+    fn watch_rules(&self, exposed: Vec<(ClientApi, String)>) -> anyhow::Result<ReloadedValue<AccessRules>> {
         let path = self.file.clone();
         // With TLS, only an initially open metrics port can be exposed, and a restart switches it to TLS.
         let advice = if self.has_tls { "restart the node" } else { "set tls.ca (--tls-ca)" };
@@ -84,8 +91,7 @@ impl AccessSettings {
                 api.name()
             )
         })?;
-        let tls_ports = ClientApi::ALL.into_iter().filter(|api| !is_plain(api)).collect();
-        Ok((rules, tls_ports))
+        Ok(rules)
     }
 }
 

@@ -63,12 +63,11 @@ impl<'t> PresentedJwt<'t> {
         self.key_id.as_ref().is_some_and(|id| !keys.has(id)) && keys.precedes(self.issued, now)
     }
 
-    /// Returns the claims, and the time from which the JWT is refused.
-    pub(crate) fn verify(&self, keys: &KeySet, trusted: &TrustedIssuer) -> Result<(Value, Timestamp), JwtRejection> {
-        signatures::install();
+    /// The checks that the library makes in addition to the signature.
+    fn validation(&self, keys: &KeySet, trusted: &TrustedIssuer) -> Validation {
         let TrustedIssuer { audience, audience_claim, .. } = trusted;
         let mut validation = Validation::new(self.algorithm);
-        // If another claim stands in for `aud`, the loop below checks it instead of the library.
+        // If another claim stands in for `aud`, `verify` checks that claim instead of the library.
         validation.validate_aud = audience_claim.is_none();
         validation.set_required_spec_claims(if validation.validate_aud {
             &["iss", "aud", "exp"]
@@ -79,6 +78,14 @@ impl<'t> PresentedJwt<'t> {
         validation.set_audience(&[audience]);
         validation.validate_nbf = true;
         validation.leeway = LEEWAY_SECONDS;
+        validation
+    }
+
+    /// Returns the claims, and the time from which the JWT is refused.
+    pub(crate) fn verify(&self, keys: &KeySet, trusted: &TrustedIssuer) -> Result<(Value, Timestamp), JwtRejection> {
+        signatures::install();
+        let TrustedIssuer { audience, audience_claim, .. } = trusted;
+        let validation = self.validation(keys, trusted);
 
         let id = self.key_id.as_deref();
         // The reason to report if no key verifies the signature.

@@ -78,7 +78,8 @@ pub struct ReadAhead<'a, T> {
     runtime: Handle,
     unrequested: Box<dyn Iterator<Item = T> + Send + 'a>,
     requested: Vec<T>,
-    /// At most one task, which fetches `requested`. It keeps running while the caller is busy, so no deadline expires.
+    /// At most one task, which fetches `requested`. Unlike a plain future, a task runs while the caller is busy, so its
+    /// requests do not time out.
     request: JoinSet<Vec<FetchResult>>,
     fetched: VecDeque<(T, FetchResult)>,
 }
@@ -99,9 +100,11 @@ impl<'a, T: SizedObject> ReadAhead<'a, T> {
 
     pub async fn fetch_next(&mut self) -> Option<(T, FetchResult)> {
         if self.fetched.is_empty() {
-            // A cancelled task must yield errors, or the caller would mistake it for the end of the sequence.
-            let results = self.request.join_next().await?.unwrap_or_else(|error| match error.try_into_panic() {
+            // Without a task, all objects have been returned.
+            let ended = self.request.join_next().await?;
+            let results = ended.unwrap_or_else(|error| match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
+                // A cancelled task must yield errors, or the caller would mistake it for the end of the sequence.
                 Err(_) => self.requested.iter().map(|object| Err(self.interrupted(object))).collect(),
             });
             self.fetched.extend(self.requested.drain(..).zip(results));

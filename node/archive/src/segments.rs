@@ -72,15 +72,19 @@ struct KnownSegments {
 impl SegmentLog {
     /// Creates the view of a table's log, which is empty until [`Self::refresh`].
     pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
-        Self { is_derived: false, ..Self::derived(store, PartitionId::of_table(source)) }
+        Self::empty(store, PartitionId::of_table(source))
     }
 
     /// Like [`Self::new`], for a partition of a derived source.
     #[must_use]
     pub fn derived(store: Arc<dyn ObjectStore>, partition: PartitionId) -> Self {
+        Self { is_derived: true, ..Self::empty(store, partition) }
+    }
+
+    fn empty(store: Arc<dyn ObjectStore>, partition: PartitionId) -> Self {
         Self {
             partition,
-            is_derived: true,
+            is_derived: false,
             expected_end: AtomicU64::new(0),
             is_awaited: AtomicBool::new(false),
             store,
@@ -187,8 +191,8 @@ impl SegmentLog {
         let mut known = self.known.lock();
         known.names.insert(head.first);
 
-        // Below format level 4, a stored head lacks the ledger (the loader's record of loads and files). So the
-        // loader's own head, which has one, replaces the fetched head of the same segment.
+        // A segment can be added twice: by a poll of the store, and by the local loader that wrote it. Below format
+        // level 4, only the loader's head has the ledger (the record of loads and files), so that head wins.
         let adds_ledger = head.end == known.last.end && head.cursor.ledger.report.is_some();
         if head.end > known.last.end || adds_ledger {
             if let Some(load) = head.cursor.first_load {
@@ -263,6 +267,7 @@ impl SegmentLog {
         let (needed, following) = join(self.segment_with(offset), prefetch).await;
 
         let mut segments = Vec::from_iter(needed?);
+        // Use the prefetched segments only up to the first gap.
         for segment in following.into_iter().flatten() {
             if segments.last().is_some_and(|previous| previous.head.end == segment.head.first) {
                 segments.push(segment);

@@ -38,7 +38,10 @@ impl ColumnRole {
     }
 }
 
-/// Returns the rewritten file. If a replacement still has a payload, only the record's headers change.
+/// Returns the rewritten file.
+///
+/// A replacement normally has no payload. The exception is an update of a row whose old version alone is erased. The
+/// old version is in a header, so only the record's headers change.
 pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
     let file = StoredParquet::open(content)?;
     let schema = Arc::new(with_room_for_remains(&file.schema));

@@ -10,6 +10,9 @@
 //! The version that a backfill would use decides: the entry of the fill in force, or else the header. If that version
 //! belongs to a key, the record and all its entries are erased. If only the entry of a superseded fill does, that entry
 //! alone is erased. So a backfill gets the same rows however far a rewrite has got.
+//!
+//! For example, a lookup finds the user of a payment. A superseded fill has found `u1`, and the fill in force `u2`.
+//! Erasing `u2` removes the payment and both entries. Erasing `u1` only empties the superseded entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,11 +97,13 @@ impl<'a> RecordFinder<'a, '_> {
         // An inherited record was written by the parent source, and so has no lookups in its header.
         let has_own_lookups = self.inherited_until.is_none() && self.decoder.source_plan().is_derived();
         let header_lookups = if has_own_lookups { record.headers.last(RecordLookups::HEADER) } else { None };
+        // Judges the record under one version of its lookups. `Some` means that the record belongs to a key.
         let mut remains_with = |lookups: Option<&[u8]>| {
             self.decoder.set_filled_lookups(lookups);
             remains_of(&mut self.decoder)
         };
         let Some(fills) = &mut self.fills else {
+            // Without fills, the header has the only version.
             if let Some(remains) = remains_with(header_lookups) {
                 self.found.insert(record.offset, remains);
             }

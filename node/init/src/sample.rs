@@ -47,7 +47,7 @@ pub(crate) struct EventSample {
     pub(crate) partitions: Vec<u32>,
     /// Whether the rows are in arrival order, so that some may be late.
     pub(crate) is_log: bool,
-    /// Whether the rows are payloads of records.
+    /// Whether the rows were decoded from the payloads of log records, rather than read as the plain rows of a file.
     pub(crate) has_records: bool,
     /// The `format` of the source.
     pub(crate) format: String,
@@ -99,7 +99,7 @@ impl EventSample {
         }
     }
 
-    /// Like [`Self::put`]. Each member of an object has its own column.
+    /// Like [`Self::put`], but flattens an object: `{"a": 1}` at the path `x` sets the column `x.a`, and no column `x`.
     pub(crate) fn put_cell(&mut self, from: RecordPart, path: &[String], cell: TableCell<'_>) {
         let value = match cell {
             TableCell::Nested(json) => match members_in_order(&json).filter(|_| path.len() < PATH_STEPS_MAX) {

@@ -30,8 +30,10 @@ pub use self::sampler::{ReadSampler, SampleRate};
 use self::store::{StoreExchange, StoredProfiles};
 use crate::state::plans::PlanRegistry;
 
-/// How often the sample queue is drained. Every fifth time, so once per second, the sampling rate is adjusted.
+/// How often the sample queue is drained.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
+/// The sampling rate is adjusted every second, which is after this many drains.
+const DRAINS_PER_SECOND: u64 = 5;
 /// How long a stopping node waits for the object store to accept its profiles.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -172,10 +174,10 @@ impl HealthMonitor {
 
     async fn run(self: Arc<Self>, is_leased: impl Fn() -> bool) {
         let draining = async {
-            for round in 0u64.. {
+            for drains in 1u64.. {
                 clock::next_tick(DRAIN_INTERVAL).await;
                 self.drain();
-                if round % 5 == 4 {
+                if drains.is_multiple_of(DRAINS_PER_SECOND) {
                     self.sampler.next_second();
                 }
             }

@@ -132,6 +132,7 @@ impl GrpcServer {
             access.watch_names(move || plans.latest());
         }
 
+        // The read handler is both a route and a shortcut, which the port uses if reads need no layer of the routes.
         let read = read::handler(Arc::clone(&node));
         let routes = routes.prepare().into_axum_router().route(GET_FEATURES, read_route(Arc::clone(&read)));
         let routes = security.guard(ClientApi::Grpc, routes, CallRefusal::as_grpc);

@@ -136,6 +136,7 @@ impl<'c> PreparedNode<'c> {
         };
         // During a broker outage, skip the Kafka requests below. The node makes them itself when the outage ends.
         let available_kafka = if outage.is_some() { None } else { kafka.as_ref() };
+
         let StartDefinitions { files, plan } = match &cluster_members {
             Some(members) if kafka.is_some() => {
                 usable_definitions(&file, local_definitions, members, available_kafka, &store).await?
@@ -161,10 +162,7 @@ impl<'c> PreparedNode<'c> {
         let objects = add_store_layers(checked_store, &store, &data, half_disk_budget)?;
         let log = log_opener(config, kafka.as_ref(), &data, &plan, faults.as_ref())?;
 
-        let dead_letters = match (&kafka, &config.dead_letters) {
-            (Some(kafka), Some(name)) => Some(DeadLetterTopicName { cluster: kafka.clone(), name: name.clone() }),
-            _ => None,
-        };
+        let dead_letters = dead_letter_topic(config, kafka.as_ref());
         // Create the topic before the node joins its cluster, because this may wait for the brokers.
         if available_kafka.is_some()
             && let Some(topic) = &dead_letters
@@ -201,17 +199,28 @@ impl<'c> PreparedNode<'c> {
         };
 
         let node = Node::start(settings).await?;
-        if config.has_explicit_ranges && config.ranges != node.router.ranges() {
-            let advice = "remove the setting; `featuregrid ranges split` raises the number";
-            tracing::warn!(
-                advice,
-                "node.ranges is {}, but the cluster keeps its {} ranges",
-                config.ranges,
-                node.router.ranges()
-            );
-        }
+        warn_if_ranges_differ(config, &node);
         Ok(node)
     }
+}
+
+/// The configured number of ranges applies only to a new cluster.
+fn warn_if_ranges_differ(config: &NodeConfig, node: &Node) {
+    if config.has_explicit_ranges && config.ranges != node.router.ranges() {
+        let advice = "remove the setting; `featuregrid ranges split` raises the number";
+        tracing::warn!(
+            advice,
+            "node.ranges is {}, but the cluster keeps its {} ranges",
+            config.ranges,
+            node.router.ranges()
+        );
+    }
+}
+
+/// The topic for rejected records, if the node uses Kafka and has one configured.
+fn dead_letter_topic(config: &NodeConfig, kafka: Option<&KafkaCluster>) -> Option<DeadLetterTopicName> {
+    let (kafka, name) = kafka.zip(config.dead_letters.as_ref())?;
+    Some(DeadLetterTopicName { cluster: kafka.clone(), name: name.clone() })
 }
 
 /// Listens for the other nodes of the cluster. Returns `None` for a single node.

@@ -5,7 +5,6 @@
 //! which replaces the served plan with the backfill's *target* plan.
 //!
 //! An entry takes effect at an activation point, `at`, which has an offset and a maximum event time for each partition.
-//! `after_end(has_switched)` records the end of the running backfill, if there is one.
 //!
 //! A source's `past` has the facts that do not follow from its current definition, such as its imports from files.
 //!
@@ -65,7 +64,8 @@ pub(super) fn next_plan_with(
         }
         (ControlChange::EndBackfill { end, .. }, Some(served)) => match served.backfill() {
             Some(backfill) if *end == BackfillEnd::Switched => switch(served, backfill, index, at),
-            _ => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
+            // The backfill was cancelled or has failed.
+            _ => without_backfill(served, index),
         },
         (change, _) => compile(EntryCompiler::new(previous, index), change.definitions())?,
     };
@@ -86,6 +86,11 @@ pub(super) fn next_plan_with(
     }
     remember_earlier_rules(&mut plan, previous, at);
     Ok(plan.activated_at(level, at))
+}
+
+/// The served plan as the plan of entry `index`. A running backfill is recorded as ended without a switch.
+fn without_backfill(served: &Plan, index: ControlIndex) -> Plan {
+    Plan { index, backfills: served.backfills.after_end(false), ..served.clone() }
 }
 
 /// For each source whose lateness or deduplication rules change at `at`, records the rules of the earlier records.
@@ -111,20 +116,10 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     target.inherit_pasts();
     let at = &start_derived_sources(served, &mut target, at);
 
-    let mut partitions = request.partitions.clone();
-    let views = if let Some(import) = &request.import
-        && import.scope == ImportScope::Addition
-    {
-        prepare_all_ladders(&target, import.source, &partitions)
-    } else {
-        select_backfilled_partitions(&mut partitions, &target, at);
-        prepare_new_ladders(&target, &partitions)
-    };
-    // Drop the partitions that have nothing to read between the start of the backfill and this entry.
-    partitions.retain(|partition, read| partition.is_import() || read.start.next < at.offsets.get(*partition));
-    read_derived_from_history(&mut partitions, &target, at);
+    let (views, partitions) = backfill_work(&request, &target, at);
 
-    let mut plan = Plan { index, backfills: served.backfills.after_end(false), ..served.clone() };
+    // The new backfill replaces any that is running.
+    let mut plan = without_backfill(served, index);
     add_pending_sources(&mut plan, &target);
     hide_table_loads(&mut plan, &target, &views);
 
@@ -145,6 +140,28 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
         partitions,
     }));
     plan
+}
+
+/// What a backfill has to do: the prepared views that it builds, and the partitions that it reads for them.
+fn backfill_work(
+    request: &BackfillRequest,
+    target: &Plan,
+    at: &ActivationPoint,
+) -> (Vec<ViewPlan>, BTreeMap<PartitionId, PartitionBackfill>) {
+    let mut partitions = request.partitions.clone();
+    let views = if let Some(import) = &request.import
+        && import.scope == ImportScope::Addition
+    {
+        prepare_all_ladders(target, import.source, &partitions)
+    } else {
+        select_backfilled_partitions(&mut partitions, target, at);
+        prepare_new_ladders(target, &partitions)
+    };
+
+    // Drop the partitions that have nothing to read between the start of the backfill and this entry.
+    partitions.retain(|partition, read| partition.is_import() || read.start.next < at.offsets.get(*partition));
+    read_derived_from_history(&mut partitions, target, at);
+    (views, partitions)
 }
 
 /// Records where the log was when the request's import began, because the files may lack the records that are appended
@@ -225,7 +242,8 @@ fn add_pending_sources(plan: &mut Plan, target: &Plan) {
             let parent = &plan.sources[target.sources.root_source(id)];
             plan.sources[id] =
                 SourcePlan { format: parent.format.clone(), undated: parent.undated, ..pending(&target.sources[id]) };
-            // The target already names the fill of this backfill, which has yet to be computed.
+            // `fill` names the backfill whose stored lookups the source uses. The copy from `target` names this
+            // backfill, whose lookups do not exist yet. The switch brings the name back.
             plan.sources[id].past.derived.fill = None;
         }
     }
@@ -278,7 +296,7 @@ fn prepared(
     let moved =
         |feature: &FeaturePlan| Some(FeaturePlan { ladder: feature.ladder.checked_sub(existing)?, ..feature.clone() });
     let of_source = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
-    // The intervals stay open until the switch.
+    // The offsets that the backfill reads. The end is not known yet, so `switch` sets it.
     let intervals = of_source.map(|(partition, read)| (*partition, read.start.next..Offset::MAX)).collect();
     let features = match existing {
         0 => view.features.clone(),
@@ -307,10 +325,10 @@ fn switch(served: &Plan, backfill: &BackfillPlan, index: ControlIndex, at: &Acti
     // Record in each view which offsets the backfill has read.
     for view in plan.views.iter_mut().filter(|view| view.is_backfilled_at(backfill.index)) {
         let Some(hidden) = backfill.views.iter().find(|hidden| hidden.name == view.name) else { continue };
-        let Some(of_hidden) = &hidden.backfilled else { continue };
-        let Some(of_view) = &mut view.backfilled else { continue };
-        for (partition, interval) in &of_hidden.intervals {
-            of_view.intervals.push((*partition, interval.start..at.offsets.get(*partition)));
+        let Some(this_backfill) = &hidden.backfilled else { continue };
+        let Some(all_backfills) = &mut view.backfilled else { continue };
+        for (partition, interval) in &this_backfill.intervals {
+            all_backfills.intervals.push((*partition, interval.start..at.offsets.get(*partition)));
         }
     }
     plan

@@ -343,13 +343,7 @@ pub(super) fn read(
 
     // With tables, an omitted section is empty. Without tables it is `None`, like an invalid section.
     let mut sources = match sources_node {
-        Some(node) => section(node, "sources", "a source", errors, |name, node, errors| {
-            // Only a derived source has a parent (`from`) or lookups (`with`).
-            match node.member("from").or(node.member("with")) {
-                Some(_) => derived_source::read(name, node, text, errors),
-                None => source::read(name, node, text, errors),
-            }
-        }),
+        Some(node) => read_sources(node, text, errors),
         None => has_tables.then(Vec::new),
     };
     let views = match views_node {
@@ -373,18 +367,10 @@ pub(super) fn read(
         }
     }
 
-    let joined_views = file.get("joined_views").and_then(|node| {
-        errors.require_level(FormatLevel::THREE, node.at, "`joined_views`");
-        section(node, "joined_views", "a joined view", errors, |name, node, errors| {
-            joined::read(name, node, text, errors)
-        })
-    });
+    let joined_views = file.get("joined_views").and_then(|node| read_joined_views(node, text, errors));
     let services = file.get("feature_services");
     let services = services.and_then(|node| section(node, "feature_services", "a feature service", errors, service));
-    let sinks = file.get("sinks").and_then(|node| {
-        errors.require_level(FormatLevel::TWO, node.at, "`sinks`");
-        section(node, "sinks", "a sink", errors, |name, node, errors| sink::read(name, node, text, errors))
-    });
+    let sinks = file.get("sinks").and_then(|node| read_sinks(node, text, errors));
 
     DefinitionsDraft {
         project,
@@ -409,6 +395,30 @@ fn read_project(file: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<L
     let name = file.require("project", "project: payments", errors)?.word("`project`", errors)?;
     let is_valid = check_name(&name, "a project", errors);
     is_valid.then_some(name)
+}
+
+fn read_sources(node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<SourceDraft>> {
+    section(node, "sources", "a source", errors, |name, node, errors| {
+        // Only a derived source has a parent (`from`) or lookups (`with`).
+        match node.member("from").or(node.member("with")) {
+            Some(_) => derived_source::read(name, node, text, errors),
+            None => source::read(name, node, text, errors),
+        }
+    })
+}
+
+fn read_joined_views(
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<joined::JoinedViewDraft>> {
+    errors.require_level(FormatLevel::THREE, node.at, "`joined_views`");
+    section(node, "joined_views", "a joined view", errors, |name, node, errors| joined::read(name, node, text, errors))
+}
+
+fn read_sinks(node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<sink::SinkDraft>> {
+    errors.require_level(FormatLevel::TWO, node.at, "`sinks`");
+    section(node, "sinks", "a sink", errors, |name, node, errors| sink::read(name, node, text, errors))
 }
 
 /// Parses the section `tables`. A table is both a source and a view, so its name must be free among both.

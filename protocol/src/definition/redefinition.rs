@@ -2,6 +2,8 @@
 //!
 //! A result is one named output of a view, such as `spend_5m`. `ServiceResult` identifies any result, in a service or
 //! not, by the index of its view and its index in that view.
+//!
+//! A result's *meaning* is a canonical text of its definition. A result is redefined if its meaning changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +23,10 @@ pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
     let mut found = BTreeSet::new();
     for (view, before) in old.reads().readable_views().enumerate() {
         let now = new.reads().readable_index(before.name()).map(|view| new.reads().readable(view));
-        let remaining: BTreeMap<&str, String> =
+        let new_meanings: BTreeMap<&str, String> =
             now.iter().flat_map(|now| now.results().zip(meanings(new, *now))).collect();
         for (result, (name, meaning)) in before.results().zip(meanings(old, before)).enumerate() {
-            if remaining.get(name) != Some(&meaning) {
+            if new_meanings.get(name) != Some(&meaning) {
                 found.insert(ServiceResult { view, result });
             }
         }
@@ -61,7 +63,10 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
     // - `object` is removed;
     // - one of the subject's `results`, or a result that they are computed from, is redefined;
     // - the definition of `object` itself has changed (`is_changed`).
-    let mut check = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
+    let mut report_if_affected = |subject: String,
+                                  object: ObjectReference<'_>,
+                                  is_changed: bool,
+                                  results: Vec<ServiceResult>| {
         let cause = old.lineage().with_inputs(results).intersection(&redefined).next().copied();
         let (what, place) = if objects::find(root, object).is_none() {
             ("removes it".to_owned(), object)
@@ -95,13 +100,13 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
                         .is_some_and(|now| !metadata.protected_parts.is_subset(&metadata::parts(now)))
                 };
                 let is_changed = match kind {
-                    // A view changes only through its results, which `check` compares.
+                    // A view changes only through its results, which are compared separately.
                     ObjectKind::View => false,
                     ObjectKind::Service => redefined_services(old, new).any(|service| service.name == *name),
                     ObjectKind::Sink => has_other_records(old, new, name) || has_changed_text(),
                     ObjectKind::Source | ObjectKind::Entity => has_changed_text(),
                 };
-                check(format!("{} `{name}`", kind.name()), object, is_changed, results);
+                report_if_affected(format!("{} `{name}`", kind.name()), object, is_changed, results);
                 continue;
             }
 
@@ -112,7 +117,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
             for result in results.into_iter().filter(is_protected) {
                 let subject = format!("feature `{}`", old.reads().feature_reference(result));
                 let is_changed = false;
-                check(subject, object, is_changed, vec![result]);
+                report_if_affected(subject, object, is_changed, vec![result]);
             }
         }
     }

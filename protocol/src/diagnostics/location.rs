@@ -102,7 +102,7 @@ impl<'t> SourceText<'t> {
         let mut marks = vec![cursor.at; value[..leading_whitespace].chars().count()];
         for wanted in value[leading_whitespace..].chars() {
             // Skip characters of the file that are not in the value, such as the indentation after a folded line break.
-            while cursor.peek().is_some_and(|found| !cursor.is(found, wanted, style)) {
+            while cursor.peek().is_some_and(|found| !cursor.may_yield(found, wanted, style)) {
                 cursor.advance(1);
             }
             marks.push(cursor.at);
@@ -127,7 +127,7 @@ impl Cursor<'_> {
     }
 
     /// Whether the character `found` in the file can be the source of the character `wanted` in the scalar's value.
-    fn is(&self, found: char, wanted: char, style: YamlStyle) -> bool {
+    fn may_yield(&self, found: char, wanted: char, style: YamlStyle) -> bool {
         found == wanted
             || (found.is_whitespace() && wanted.is_whitespace())
             || (found == '\\' && style == YamlStyle::DoubleQuoted)

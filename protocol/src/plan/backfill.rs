@@ -48,9 +48,10 @@ pub struct BackfillLog {
     next_offset: Offset,
     /// The first control entry of each backfill that ended with a switch, in ascending order.
     pub switched: SharedList<ControlIndex>,
-    /// The last offsets of the switched backfills. A range that has not reached them lacks backfilled rows.
+    /// For each backfill partition, the last offset in the interval of its latest switched backfill. A range that has
+    /// not reached this offset lacks backfilled rows.
     pub required: OffsetVector,
-    /// The last offsets of all backfills that have ended, with or without a switch.
+    /// Like `required`, but for all backfills that have ended, with or without a switch.
     pub ended: OffsetVector,
 }
 
@@ -330,6 +331,8 @@ impl Plan {
     /// The view with this index among [`Self::all_views`], and the source as that view sees it.
     #[must_use]
     pub fn view_of_rows(&self, index: usize) -> Option<(&ViewPlan, &SourcePlan)> {
+        // The numbering covers `views`, then `row_views` (the hidden tables of sources with `row_key`), and then the
+        // prepared views.
         if let Some(view) = self.views.get(index).or_else(|| self.row_views.get(index - self.views.len())) {
             return Some((view, self.source_of(view)));
         }

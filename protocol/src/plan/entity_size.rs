@@ -32,8 +32,8 @@ const LIST_BYTES: u64 = 24;
 /// Overhead of the stored rows of a tile.
 const TILE_ROWS_BYTES: u64 = 56;
 
-/// Maximum words of each accumulator, in addition to the column's counts.
-const WORDS: [(AccumulatorSet, usize); 11] = [
+/// The maximum words of each accumulator, which is one statistic in a cell. The cell's counts are not included.
+const ACCUMULATOR_WORDS: [(AccumulatorSet, usize); 11] = [
     (AccumulatorSet::SUM, 2),
     (AccumulatorSet::SQUARES, 3),
     (AccumulatorSet::MIN, 1),
@@ -75,6 +75,7 @@ pub struct LargestPage {
 }
 
 impl LargestEntity {
+    /// `slack` is how far behind the newest event a read may be evaluated. Tiles must cover this extra time too.
     #[must_use]
     pub fn new(ladders: &[LadderPlan], measures: &[Measure], slack: Span) -> Self {
         Self { pages: ladders.iter().map(|ladder| LargestPage::new(ladder, measures, slack)).collect() }
@@ -134,7 +135,7 @@ impl ColumnSizes {
             // Every cell counts its rows. A cell with a value also counts the bad values.
             let count_words = if has_value { 2 } else { 1 };
             let accumulator_words: usize =
-                WORDS.iter().filter(|(kind, _)| accumulators.has(*kind)).map(|(_, words)| words).sum();
+                ACCUMULATOR_WORDS.iter().filter(|(kind, _)| accumulators.has(*kind)).map(|(_, words)| words).sum();
             sizes.cell_words += count_words + accumulator_words;
             sizes.value_words += usize::from(has_value);
 

@@ -2,9 +2,11 @@
 //! A single loop computes the common statistics (counts, sum, min and max), and each rarer statistic has a loop of its
 //! own.
 //!
-//! `ColumnOffsets` has the word offset of each statistic, or `None` if the column does not track it. `bias` encodes a
-//! maximum in order, and `mirror` encodes a minimum in reverse order. In both cases the larger word wins, and 0 means
-//! empty.
+//! `ColumnOffsets` has the word offset of each statistic, or `None` if the column does not track it. A cell has a
+//! *narrow* form, and a *wide* form with more bits for its counts and sums.
+//!
+//! Minima and maxima are both updated with an unsigned `max`, and a word of 0 means empty. For a maximum, `bias` maps
+//! larger numbers to larger words. For a minimum, `mirror` maps smaller numbers to larger words.
 
 use ethnum::I256;
 use featuregrid_protocol::plan::ExponentialDecay;
@@ -51,7 +53,7 @@ impl CellShape {
     ) {
         let place = &self.layout(form).places[column];
         match place.bad {
-            // Only a column with an input value counts bad rows. Without an input, there are no numbers to add.
+            // A column without a counter of bad rows has no input value, and so no numbers to add.
             None => place.n.add(cells, rows.clone().map(|row| u64::from(row.is_taken)).sum()),
             Some(bad) => {
                 let totals = BatchTotals::of(rows.clone());

@@ -58,6 +58,7 @@ impl LookupArguments {
         // The place and the id do not affect the arguments.
         let event = &ProjectionInput { source, fields, ts, place: RowPlace::of(0), id: Ok(None) };
         let mut faults = FieldFaults::default();
+        // A cell is a field of the event, converted to the type in which an expression reads it.
         let mut cells = RecordCells::new(&self.inputs, &mut faults);
 
         let mut key = Vec::new();
@@ -68,6 +69,7 @@ impl LookupArguments {
             let computed = value.program.run(&cells.row(ts), |cell| cell.to_value(value.of));
             TypedRequestValue::read(&(&computed).into(), value.declared)
         };
+        // A request value that is not needed, or cannot be computed, is null.
         let request = self.request.iter().map(|value| value.as_ref().and_then(&mut evaluate).unwrap_or_default());
         Some((key, TypedRequestColumns::of_one(request.collect())))
     }

@@ -5,14 +5,18 @@
 //! (trace X7). Stored files are eventually rewritten to hold only the remains. Until then, a decoder makes the same
 //! replacement on the fly, so a reader gets the same rows before and after the rewrite (trace X4).
 //!
-//! Two kinds of sources need extra care. With `row_key`, a *linked* change carries the version that it replaces in a
-//! header, and either version may be erased. In a derived source, a key may come from looked-up values, which a *fill*
-//! may have recomputed since the record was written. The lookups in the record's header are then *superseded*.
+//! An erasure affects only the records that precede it. A *survey* parses a record, finds whether the record precedes
+//! an erasure of one of its keys, and collects the event times for the remains. A record is *unusable* if the decoder
+//! would refuse it before checking these times.
 //!
-//! An erasure affects only the records that precede it. A *survey* of a record finds whether that is the case, and
-//! collects the event times for the remains. A record is *unusable* if the decoder would refuse it before checking
-//! these times. `RawRecord::is_erased` means that a record is remains already, and `RecordSurvey::is_erased` that it
-//! must be replaced by them.
+//! `RecordSurvey::is_erased` means that a record must be replaced. `RawRecord::is_erased` means that it already was.
+//!
+//! Two kinds of sources need extra care:
+//!
+//! - With `row_key`, each record is a *change* of a row. A *linked* change also has the row's old version in a header,
+//!   so that views can subtract it. If an order moves from `u1` to `u2`, erasing `u1` removes only the old version.
+//! - In a derived source, a key may come from looked-up values in the record's header. A *fill* may have recomputed
+//!   these values since, and the ones in the header are then *superseded*.
 
 use std::sync::Arc;
 
@@ -122,13 +126,13 @@ impl ErasureMatcher<'_> {
             survey.superseded = superseded.unwrap_or_default();
         }
 
-        let mut fields = Vec::new();
         // With `explode`, a record has one event for each row, and any of them may have an erased key.
         if self.reader.extractor.explodes()
             && let Ok(rows) = self.reader.extractor.rows(record)
             && rows.len() > 0
         {
             survey.is_unusable |= rows.len() > RECORD_ROWS_MAX;
+            let mut fields = Vec::new();
             for row in 0..rows.len() {
                 rows.load(row, &mut fields);
                 self.reader.extractor.complete(record, &mut fields);
@@ -138,6 +142,14 @@ impl ErasureMatcher<'_> {
             return survey;
         }
 
+        self.survey_single_event(record, &mut survey);
+        self.survey_key_header(record, &mut survey);
+        survey
+    }
+
+    /// Surveys a record that is not split into rows.
+    fn survey_single_event(&mut self, record: &RawRecord<'_>, survey: &mut RecordSurvey) {
+        let mut fields = Vec::new();
         // Even without a readable payload, the record's key or a header may contain an erased key.
         let is_read = record.payload.is_some() && self.reader.extractor.payload(record, &mut fields).is_ok();
         if !is_read {
@@ -145,12 +157,10 @@ impl ErasureMatcher<'_> {
         }
         // A source with `explode` gets here only if the record has no rows.
         survey.is_unusable |= !is_read || self.reader.extractor.explodes();
+
         self.reader.extractor.complete(record, &mut fields);
         let event = record.parsed(self.reader.event_time(&fields), &fields);
-        self.state.survey_event(self.reader, self.kind.lookups(), &event, 0, &mut survey);
-
-        self.survey_key_header(record, &mut survey);
-        survey
+        self.state.survey_event(self.reader, self.kind.lookups(), &event, 0, survey);
     }
 
     /// Checks the key in the header of a table's record, because a deletion may carry its key only there.
@@ -207,8 +217,9 @@ impl RecordDecoder {
     /// [`ErasureMatcher::erasure_of`] still recognizes their keys.
     #[must_use]
     pub fn without_erasures(mut self) -> Self {
-        // `true` also checks the keys as they are declared now.
-        self.erasures.filter = ErasureFilter::new(&self.reader.plan, self.reader.partition.source(), true);
+        let checks_current_keys = true;
+        self.erasures.filter =
+            ErasureFilter::new(&self.reader.plan, self.reader.partition.source(), checks_current_keys);
         self.erasures.skips_erased = false;
         self
     }
@@ -253,6 +264,7 @@ impl RecordDecoder {
     ) -> Option<RecordOutcome> {
         let is_left_to_classifier = self.is_checked_by_classifier(record);
         let remains = if !is_left_to_classifier && let Some(remains) = self.erasure_matcher().remains(record) {
+            // The record still has erased content, so it is replaced on the fly.
             remains
         } else if record.is_erased() {
             // The stored record has already been replaced by its remains.

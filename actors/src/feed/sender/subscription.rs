@@ -1,4 +1,7 @@
 //! The feed sender's state for one subscription: what it has sent, and what the subscriber has acknowledged.
+//!
+//! A *chunk* has the decoded rows of an interval of offsets. A *frame* is the message that carries such rows to a
+//! subscriber.
 
 use std::collections::VecDeque;
 

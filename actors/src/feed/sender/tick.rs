@@ -10,15 +10,17 @@ use featuregrid_protocol::time::Timestamp;
 use super::{FeedSender, SenderEffect};
 
 impl FeedSender {
-    /// Expires silent subscriptions and sends idle frames. Call this at least every [`IDLE_FRAME_EVERY`].
-    ///
-    /// An *idle frame* is an empty frame for a subscriber that was sent nothing for that long. If the previous frame
-    /// was lost, the subscriber notices the gap. If an acknowledgement was lost, the subscriber sends a new one. Idle
-    /// frames are exempt from flow control.
-    ///
-    /// A subscription *at rest* (fully acknowledged and recently active) gets no idle frame. The subscriber then has
-    /// nothing to answer, so time at rest does not count as silence.
+    /// Runs the timers. Call this at least every [`IDLE_FRAME_EVERY`].
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
+        self.expire_silent_subscriptions(now, out);
+        self.send_idle_frames(now, out);
+        // Only a few replays of the log run at a time. Start those that have waited for a free place.
+        self.open_queued(now, out);
+    }
+
+    /// A subscriber *at rest* (fully acknowledged and recently active) is sent nothing that it could answer, so time at
+    /// rest does not count as silence.
+    fn expire_silent_subscriptions(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         for subscription in self.subscriptions.values_mut() {
             if subscription.is_at_rest(now) {
                 subscription.rested = now;
@@ -36,7 +38,13 @@ impl FeedSender {
             self.statistics.subscriptions_expired += 1;
             self.remove_subscription(generation, out);
         }
+    }
 
+    /// Sends an empty frame to each subscriber that is not at rest, and was sent nothing for `IDLE_FRAME_EVERY`.
+    ///
+    /// If the previous frame was lost, the subscriber notices the gap. If an acknowledgement was lost, the subscriber
+    /// sends a new one. Idle frames are exempt from flow control.
+    fn send_idle_frames(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         for (generation, subscription) in &mut self.subscriptions {
             if subscription.is_at_rest(now) || now - subscription.last_sent < IDLE_FRAME_EVERY {
                 continue;
@@ -58,7 +66,5 @@ impl FeedSender {
             };
             out.push(SenderEffect::Send { to: subscription.subscriber, frame: self.origin.frame(*generation, chunk) });
         }
-
-        self.open_queued(now, out);
     }
 }

@@ -35,6 +35,9 @@ impl OwnershipEngine {
     /// The ranges advance to the positions that all of them have reached, so that one offset vector describes them. A
     /// range behind the durable offsets of another is still being rebuilt and is skipped, as is a range with a pending
     /// manifest write.
+    ///
+    /// For example, ranges A, B and C have reached the offsets 120, 110 and 40, and A is durable up to 100. C is
+    /// skipped, and both A and B advance to 110.
     pub fn advance_idle(
         &mut self,
         now: MonotonicTime,

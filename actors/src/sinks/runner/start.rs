@@ -1,5 +1,7 @@
-//! Starts a sink's ranges at their stored positions: after a claim, a transfer, a restart of the shard, or a
-//! transaction with an unknown outcome. A *grant* is an uninterrupted period in which the node may send for a range.
+//! Resumes a sink for each key range at its stored *position*, which tells how far the range's records have been sent.
+//! This is needed after a change of the owner, a restart of the shard, or a transaction with an unknown outcome.
+//!
+//! A *grant* is an uninterrupted period in which the node may send for a range.
 //!
 //! A newly granted range waits for `HANDOVER_WAIT`, and then for a fresh read of the stored positions. The range has
 //! started when it has an entry in `cursors`.
@@ -38,7 +40,8 @@ const HANDOVER_WAIT: Span = Span::millis(500);
 pub(super) enum ProducerSession {
     Closed,
     Opening(SinkTicket, Vec<RangeGrant>),
-    /// Waits until this many changes of the positions are stored, which registers this node as the writer.
+    /// Waits until the change of the positions that names this node as the writer is stored. Changes are numbered, and
+    /// the first field is the number of that change.
     Registering(u64, Vec<RangeGrant>),
     /// Open since this time.
     Open(MonotonicTime),
@@ -70,6 +73,7 @@ impl SinkRunner {
                 self.grants.entry(range).or_insert(RangeGrant { range, epoch, since: context.now });
             }
         }
+        // Request a read of the stored positions if there has been none yet.
         context.positions.needs_load |= context.positions.loaded_from.is_none();
     }
 
@@ -114,7 +118,7 @@ impl SinkRunner {
                 context.commands.push(SinkCommand::Open { ticket, sink: Arc::clone(self.sink()), fence });
                 self.session = ProducerSession::Opening(ticket, loaded);
             }
-            ProducerSession::Registering(changes, grants) if *changes <= context.positions.stored => {
+            ProducerSession::Registering(registration, grants) if *registration <= context.positions.stored => {
                 let still_granted: Vec<_> = grants.drain(..).filter(|grant| loaded.contains(grant)).collect();
                 self.begin(&still_granted, context);
                 self.session = ProducerSession::Open(context.now);
@@ -160,8 +164,8 @@ impl SinkRunner {
     fn begin(&mut self, grants: &[RangeGrant], context: &mut TickContext<'_>) {
         for &grant in grants {
             let position = self.start_position(grant, context);
-            // A sink spends pacing credit to delay ingest, so that the state does not run too far ahead of it. If that
-            // has already happened, a delay would not help.
+            // A sink may delay ingest for a limited time, its pacing credit, so that the range's state does not run too
+            // far ahead of the sink. If the state is too far ahead already, a delay would not help.
             if self.is_overtaken(grant.range, &position, context.feed) {
                 self.own_credit = PacingCredit::NONE;
             }

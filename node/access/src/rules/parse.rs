@@ -1,4 +1,8 @@
 //! Parses the YAML of the access file. An error never quotes the offending line, where a token may have been pasted.
+//!
+//! The parsers use the helpers at the end of this file. `keys` splits a map with fixed keys into one optional node per
+//! key, `named` reads a map of user-chosen names, and `items` reads a list. `scalar` and `optional` convert the text of
+//! a node with a given function, and add the node's location to an error.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
@@ -88,41 +92,41 @@ fn parse_issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<Tr
         return Err(mistake(name.at, format!("`{}` has another meaning in grants; rename the issuer", name.value)));
     }
 
-    let [issuer_node, audience, audience_claim, location, ca, proxy, kubernetes] =
+    let [issuer_node, audience, audience_claim, keys_node, ca, proxy, kubernetes] =
         keys(node, ["issuer", "audience", "audience_claim", "keys", "ca", "proxy", "kubernetes"])?;
     let as_text = |text: &str| Ok(text.to_owned());
-    let file = |path: &str| -> Result<PathBuf, String> {
+    let existing_file = |path: &str| -> Result<PathBuf, String> {
         let path = folder.join(path);
         std::fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(path)
     };
-    let switch = |text: &str| text.to_lowercase().parse().map_err(|_| "write true or false".to_owned());
+    let as_bool = |text: &str| text.to_lowercase().parse().map_err(|_| "write true or false".to_owned());
 
-    let source = if optional(kubernetes, switch)? == Some(true) {
-        if let Some(other) = issuer_node.or(location).or(ca).or(proxy) {
+    let source = if optional(kubernetes, as_bool)? == Some(true) {
+        if let Some(other) = issuer_node.or(keys_node).or(ca).or(proxy) {
             return Err(mistake(other.at, "with `kubernetes: true`, the API server supplies this; remove it"));
         }
         KeySource::Kubernetes
     } else {
         let issuer_node = required(issuer_node, node, "issuer")?;
         // The setting `keys` is either a URL or a file path.
-        let key_file = match location {
-            Some(location) if !scalar(location, as_text)?.contains("://") => Some(scalar(location, file)?),
+        let key_file = match keys_node {
+            Some(keys_node) if !scalar(keys_node, as_text)?.contains("://") => Some(scalar(keys_node, existing_file)?),
             _ => None,
         };
 
         let issuer = scalar(issuer_node, as_text)?;
         // Without `keys`, the issuer is the URL for discovering them, so it must be HTTPS or loopback. With `keys`, any
         // name is accepted except a remote `http://` URL.
-        if location.is_none() || issuer.starts_with("http://") {
+        if keys_node.is_none() || issuer.starts_with("http://") {
             scalar(issuer_node, trusted_url)?;
         }
         match key_file {
             Some(path) => KeySource::File { issuer, path },
             None => KeySource::Web {
                 issuer,
-                keys: optional(location, trusted_url)?,
-                ca: optional(ca, file)?,
+                keys: optional(keys_node, trusted_url)?,
+                ca: optional(ca, existing_file)?,
                 proxy: optional(proxy, |url| Ok(Box::new(HttpProxy::parse(url)?)))?,
             },
         }
@@ -172,8 +176,9 @@ fn parse_subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> 
     }
 }
 
-/// Parses a grant's `only`, which restricts the grant to some objects, and appends the listed names to `all`.
-fn parse_scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
+/// Parses a grant's `only`, which restricts the grant to some objects. The listed names are also appended to
+/// `granted_names`, so that the node can warn about those that the definitions lack.
+fn parse_scope(node: &YamlNode, granted_names: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
     let empty = || mistake(node.at, "`only` names nothing; write, for example, { owner: ads } or { views: [clicks] }");
     if node.entries().is_empty() {
         return Err(empty());
@@ -183,7 +188,7 @@ fn parse_scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScop
     let mut names = |list, kind| {
         let name = |item: &YamlNode| {
             let value = scalar(item, |text| Ok(text.to_owned()))?;
-            all.push(GrantedName { kind, name: LocatedText { at: item.at, value: value.clone() } });
+            granted_names.push(GrantedName { kind, name: LocatedText { at: item.at, value: value.clone() } });
             Ok(value)
         };
         items(list).iter().map(name).collect::<Parsed<_>>()

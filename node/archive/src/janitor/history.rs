@@ -3,9 +3,9 @@
 //! The files of a partition form a *chain*: the footer of each determines the name of the next. The *bookmark* points
 //! to a recent end of the chain, and the recorded *start* names the oldest file that must exist.
 //!
-//! An *import* of past events can stand in for deleted files, except for events that were *replayed* from the dead
-//! letters after the import. The bounds of such events are stored with the start, so that affected values can be
-//! flagged.
+//! An *import* of past events can stand in for deleted files. But an event that was first rejected, and *replayed* from
+//! the dead letters after the import, may be missing from the import. Deleting the file then loses the event. So the
+//! bounds of all such events are stored with the start, and affected values can be flagged.
 
 use std::collections::BTreeMap;
 
@@ -57,14 +57,7 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
             let replays = replayed_events(store, &files, &new_starts, imported_until).await?;
             let raise = |starts: &mut HistoryStarts| {
                 for file in &files {
-                    let HistoryFileStart { from, day } = new_starts[&file.name.partition];
-                    // Advance the partition's start to the name of its oldest remaining file.
-                    starts.raise_to(&HistoryFileName { from, day, ..file.name.clone() });
-                    // If the record of the starts was lost, `SourceHistory::open` has assumed the widest bounds for the
-                    // replayed events in previously deleted files. The new record must retain these bounds.
-                    if let Some(earlier) = history.partition(file.name.partition).extent.trimmed_replays() {
-                        starts.add_replayed(&file.name, earlier);
-                    }
+                    raise_start(starts, &history, file, new_starts[&file.name.partition]);
                 }
                 for (file, replayed) in &replays {
                     starts.add_replayed(file, *replayed);
@@ -78,6 +71,23 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
         sweep.delete(&keys).await?;
     }
     Ok(())
+}
+
+/// Records in `starts` that the partition of the `expired` file now begins at `new_start`.
+fn raise_start(
+    starts: &mut HistoryStarts,
+    history: &SourceHistory,
+    expired: &ListedHistoryFile,
+    new_start: HistoryFileStart,
+) {
+    let HistoryFileStart { from, day } = new_start;
+    starts.raise_to(&HistoryFileName { from, day, ..expired.name.clone() });
+
+    // Carry over the bounds of the replayed events in files that were deleted earlier. Normally `starts` has these
+    // bounds already. If that record was lost, only `history` has them, because it has assumed the widest ones.
+    if let Some(earlier) = history.partition(expired.name.partition).extent.trimmed_replays() {
+        starts.add_replayed(&expired.name, earlier);
+    }
 }
 
 /// The oldest file that stays in each partition. Files from the bookmark on stay however old they are, because the next

@@ -51,6 +51,7 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
 /// Runs one backfill. Never returns: the caller drops the future when the next control entry is activated.
 async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, backfill: &BackfillPlan) {
     let services = &backfills.services;
+    // A starting node may read no record until the log has answered and the ids of its topics are checked.
     services.progress.rebuild.begun().await;
     tracing::info!(index = %backfill.index, views = backfill.views.len(), "reading past events for a backfill");
 
@@ -68,6 +69,7 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
         let result = background::run(read).await.unwrap_or_else(|panic| Err(panic.into()));
         let why = result.err().map(|error| format!("{error:#}")).unwrap_or_default();
         tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions stay as they are");
+        // Each call proposes the failure and then pauses. The entry that ends the backfill also ends this loop.
         loop {
             backfills.fail(backfill, why.as_str().into()).await;
         }
@@ -145,6 +147,7 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
             },
         );
 
+        // Announce that this node has read the past events, which the reloads of served tables wait for.
         if tick.has_read {
             *backfills.last_read.lock() = Some(backfill.index);
         }

@@ -48,7 +48,7 @@ impl HistoryChain {
         source: &str,
         partition: PartitionId,
     ) -> Result<Option<Self>, EventHistoryError> {
-        let Some((HistoryBookmark { link: end, last, .. }, etag)) = bookmark(&*store, partition).await? else {
+        let Some((HistoryBookmark { link: end, last, .. }, etag)) = read_bookmark(&*store, partition).await? else {
             return Ok(None);
         };
         let source = source.to_owned();
@@ -137,7 +137,7 @@ impl HistoryChain {
     async fn advance_bookmark(&mut self) {
         // Without a known version, read the bookmark. Use it only if the write would not move it backwards.
         if self.bookmark.is_none()
-            && let Ok(Some((stored, etag))) = bookmark(&*self.store, self.partition).await
+            && let Ok(Some((stored, etag))) = read_bookmark(&*self.store, self.partition).await
             && stored.link.next <= self.end.next
         {
             self.bookmark = Some(etag);
@@ -162,7 +162,7 @@ impl HistoryChain {
 }
 
 /// Reads the bookmark of a partition and its version.
-async fn bookmark(
+async fn read_bookmark(
     store: &dyn ObjectStore,
     partition: PartitionId,
 ) -> Result<Option<(HistoryBookmark, ObjectEtag)>, EventHistoryError> {

@@ -51,7 +51,7 @@ impl ChangePlanner {
     ) -> Result<V, ClassifiedError> {
         let past = PastEvents::list(&self.services, served).await?;
         let partitions = past.find_files(source, &served.sources[source], from, allow_gap).await?;
-        let ends = past.reached.offsets;
+        let consumed_offsets = past.reached.offsets;
 
         let services = Arc::clone(&self.services);
         let scanned = read_in_background(move |is_cancelled| {
@@ -61,7 +61,7 @@ impl ChangePlanner {
             for (partition, found) in partitions {
                 let decoder = decoder_at(&plans, partition, found.past.read.start);
                 let mut scan = PartitionScan { plans: &plans, schemas: &schemas, decoder, visitor: &mut visitor };
-                scan.read(&mut reader, &found, ends.get(partition))?;
+                scan.read(&mut reader, &found, consumed_offsets.get(partition))?;
             }
             Ok(visitor)
         });
@@ -72,6 +72,7 @@ impl ChangePlanner {
 /// A decoder for the definitions that were in force at `start`, which also skips the records of later erasures.
 fn decoder_at(plans: &ActivationHistory, partition: PartitionId, start: LogCursor) -> RecordDecoder {
     let plan = plans.plan_at(partition, start.next).with_erasures_of(&plans.latest().plan);
+    // Only the times are needed, so the decoder builds no rows for views.
     RecordDecoder::without_views(plan, partition, start.into()).of_log()
 }
 
@@ -109,6 +110,7 @@ impl<V: TopicEventVisitor> PartitionScan<'_, V> {
                 decoder_at(self.plans, partition, LogCursor { next: offset, max: self.decoder.position().max });
         }
 
+        // A rejected record yields no event, and a record of a source with `explode` may yield several.
         let mut times = Vec::new();
         record.decode(&mut self.decoder, self.schemas, |event| times.extend(event.event_time))?;
         Ok(times.into_iter().try_for_each(|time| self.visitor.visit(TopicEvent { partition, offset, time })))

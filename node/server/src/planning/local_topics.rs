@@ -1,8 +1,14 @@
 //! Checks a definitions change on a node without Kafka, whose embedded log may lack records that a topic would have.
 //!
-//! The embedded log stores records by source. Tables of the same topic can share the records of one source, their
-//! *holder*. With `--log-keep`, the log trims old events and compacts table records by the keys of the tables in force.
-//! So a table can miss rows if it gets another holder, uses another key, or rejects a record that compaction retained.
+//! The embedded log stores records by source, not by topic. Tables of the same topic therefore read the records of one
+//! source, their *holder*. With `--log-keep`, the log *trims* old events. The log also *compacts* the records of
+//! tables: only the last record of each key stays.
+//!
+//! A changed table can miss rows in three ways:
+//!
+//! - The table gets another holder, which lacks some records.
+//! - The table has another key. After a compaction by user, a table by order finds only each user's last order.
+//! - The table rejects the last record of a key, and compaction has deleted the one before.
 //!
 //! `served` is the plan in force, and `target` the plan after the change.
 

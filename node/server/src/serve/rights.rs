@@ -156,9 +156,9 @@ impl<'p> CallerRights<'p> {
 
         for plan in self.plans() {
             for kind in ObjectKind::ALL {
-                for name in
-                    plan.object_names(kind).into_iter().chain(plan.metadata.of_kind(kind).keys().map(String::as_str))
-                {
+                // `object_names` omits an entity without views, which the metadata may still name.
+                let with_metadata = plan.metadata.of_kind(kind).keys().map(String::as_str);
+                for name in plan.object_names(kind).into_iter().chain(with_metadata) {
                     let names = if self.covers(kind, name) { &mut visible } else { &mut hidden };
                     names.insert(name);
                     if kind == ObjectKind::Source {

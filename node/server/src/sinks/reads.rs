@@ -83,16 +83,23 @@ impl NodeSinks {
         let read_id = entropy::number();
         for evaluator in self.reads.evaluators(plan) {
             let rows = 0..served.first().map_or(0, |views| views.keys.len());
-            let outcomes = rows.filter_map(|row| record(&evaluator, &served, joined, read_id, row)).map(|record| {
-                let passes = [ConditionStage::Event, ConditionStage::Features]
-                    .into_iter()
-                    .all(|stage| evaluator.passes(&record, stage));
-                if passes { TriggerOutcome::Record(record) } else { TriggerOutcome::Filtered }
-            });
-            let outcomes = outcomes.collect();
+            let records = rows.filter_map(|row| record(&evaluator, &served, joined, read_id, row));
+            let outcomes = records.map(|record| apply_conditions(&evaluator, record)).collect();
             self.reads.unsubmitted.lock().push((Arc::clone(&evaluator.sink), outcomes));
         }
     }
+}
+
+fn apply_conditions(evaluator: &SinkEvaluator, record: SinkRecord) -> TriggerOutcome {
+    let passes =
+        evaluator.passes(&record, ConditionStage::Event) && evaluator.passes(&record, ConditionStage::Features);
+    if passes { TriggerOutcome::Record(record) } else { TriggerOutcome::Filtered }
+}
+
+/// The value of the join key `name` in an encoded key of the view, or `None` if the view has no such join key.
+fn join_key_value(plan: &Plan, view_index: usize, encoded_key: &[u8], name: &str) -> Option<String> {
+    let mut parts = plan.views[view_index].keys.iter().zip(key::parts(encoded_key));
+    parts.find_map(|((key_name, _), part)| (key_name == name).then_some(part))
 }
 
 /// Builds the record for one row of the read with the random `read_id`. Returns `None` if the read has none of the
@@ -105,21 +112,18 @@ fn record(
     row: usize,
 ) -> Option<SinkRecord> {
     // The *direct* views are those read with the keys of the request. Each is `(selection, answer, key)`.
-    let direct = served.iter().flat_map(|views| {
-        views
-            .selections
-            .iter()
-            .zip(views.answers.of_entity(row))
-            .map(|(selection, answer)| (selection, answer, &views.keys[row]))
-    });
-    // A null key is encoded as empty.
-    let direct: Vec<_> = direct.filter(|(.., key)| !key.is_empty()).collect();
-    // Finds the value of the join key `name` in any direct view.
+    let mut direct = Vec::new();
+    for views in served {
+        for (selection, answer) in views.selections.iter().zip(views.answers.of_entity(row)) {
+            let key = &views.keys[row];
+            // A null key is encoded as empty.
+            if !key.is_empty() {
+                direct.push((selection, answer, key));
+            }
+        }
+    }
     let key_part = |name: &String| {
-        direct.iter().find_map(|(selection, _, key)| {
-            let mut keys = evaluator.plan.views[selection.view].keys.iter().zip(key::parts(key));
-            keys.find_map(|((key_name, _), part)| (key_name == name).then_some(part))
-        })
+        direct.iter().find_map(|(selection, _, key)| join_key_value(&evaluator.plan, selection.view, key, name))
     };
 
     // Finds `(selection, answer, key)` for a joined view. Such a view has no key in the read, so one is assembled from

@@ -1,17 +1,21 @@
 //! Makes a copy of the store of a running cluster (`docs/internals/protocols.md`, section B, rule R10).
 //!
-//! The *control log* has an entry and a decision for each change of the cluster. A *manifest* lists the *parts* of one
-//! key range's snapshot. *Bookmarks* and the *coverage* record how far the event history is written. *Segments* hold
-//! the logs of tables and derived sources. An object is either *write-once*, or *replaced* under its key.
+//! The cluster keeps writing meanwhile, so the order of the reads matters: each copied object must be at least as new
+//! as the objects that refer to it. Also, the *control log*, which has an entry and a decision for each change of the
+//! cluster, must not grow while the objects are chosen.
 //!
-//! A complete copy meets two conditions: the control log did not grow while the objects were chosen, and each object is
-//! at least as new as those that refer to it. Each attempt, called a *round*, therefore works in this order:
+//! One attempt is called a *round*, and has these steps:
 //!
-//! ```text
-//! list -> each manifest with its parts -> other replaced objects -> ends of the history -> list -> same control log?
-//!      -> write-once objects -> history files up to those ends, and sink files
-//! ```
-//! If the cluster changes during a round, the round is repeated and skips the objects that are already copied.
+//! 1. List the source.
+//! 2. Read the *manifest* of each key range, and copy the snapshot *parts* that it names.
+//! 3. Read the other small objects that the cluster *replaces* under their keys. Among them are the *bookmarks* and the
+//!    *coverage*, which record how far the event history is written.
+//! 4. List the source again. If the cluster has changed, begin a new round, which skips what is already copied.
+//! 5. Copy the remaining objects, such as the *segments* that hold the logs of tables and derived sources.
+//! 6. Copy the history files and the sink files.
+//! 7. Write the manifests and the other replaced objects.
+//!
+//! After a complete round, the copy is verified. A cleanup then deletes what only an earlier copy needed.
 //!
 //! `target` checks and marks the receiving store, `transfer` moves objects, and `finished` shows the copy as it will be
 //! after the cleanup. `erasures` handles the objects that erasures rewrite, and `verified` finds what an earlier run
@@ -172,12 +176,7 @@ async fn copy_round(
     let source = &*transfer.source;
     let listing_began = Instant::now();
     let first_listing = list_undated(source).await?;
-    // A decision beyond the plan means that the definitions may have changed.
-    if first_listing.iter().any(|listed| matches!(listed.key, ObjectKey::Decision(index) if index > plan.index))
-        && let Some(cluster) = read_control_log(source).await?
-    {
-        *plan = Arc::clone(&cluster.log.history.latest().plan);
-    }
+    update_plan(source, &first_listing, plan).await?;
     // Tells which objects an erasure may have rewritten since they were copied.
     let rewrites = RewriteWindow::read(transfer, plan, &first_listing, listing_began).await?;
 
@@ -205,9 +204,7 @@ async fn copy_round(
         return Ok(None);
     }
 
-    let lease_keys =
-        second_listing.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
-    let leases = get_all(source, lease_keys.collect()).await?;
+    let leases = read_leases(source, &second_listing).await?;
     target.mark_incomplete(leases.keys()).await?;
     replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
 
@@ -222,13 +219,7 @@ async fn copy_round(
         return Ok(None);
     }
 
-    // The start of a history is raised before its old files are deleted. Reading it last therefore explains every file
-    // that has expired during the round.
-    replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
-    let starts = replaced.get(&ObjectKey::HistoryStarts).and_then(|body| codec::decode(body).ok());
-    // A file that only the copy has, and that has not expired, was lost by the source. Have the verification check that
-    // partition again, so that it reports the loss.
-    dated.distrust_losses(plan, &starts.unwrap_or_default(), &mut verified.history);
+    read_history_starts(source, plan, &dated, &mut replaced, verified).await?;
     verified.objects.retain(|key| objects.contains(key));
 
     // The erasure progress advances only if all rewritten objects were copied. Otherwise the earlier record stays.
@@ -242,10 +233,47 @@ async fn copy_round(
     }
     objects.extend(replaced.keys().cloned());
 
+    // The caller writes the coverage, and only if the copy passes the verification.
     let coverage = replaced.remove(&ObjectKey::HistoryCoverage);
     let writes = replaced.iter().map(|(key, body)| transfer.write(key, Arc::clone(body)));
     stream::iter(writes).buffer_unordered(OBJECTS_MAX).try_collect::<()>().await?;
     Ok(Some(CopiedRound { objects, dated, coverage }))
+}
+
+/// Reads `plan` again if `listing` has a later decision, which may have changed the definitions.
+async fn update_plan(source: &dyn ObjectStore, listing: &[ListedObject], plan: &mut Arc<Plan>) -> anyhow::Result<()> {
+    if listing.iter().any(|listed| matches!(listed.key, ObjectKey::Decision(index) if index > plan.index))
+        && let Some(cluster) = read_control_log(source).await?
+    {
+        *plan = Arc::clone(&cluster.log.history.latest().plan);
+    }
+    Ok(())
+}
+
+async fn read_leases(source: &dyn ObjectStore, listing: &[ListedObject]) -> anyhow::Result<ObjectBodies> {
+    let lease_keys = listing.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
+    let leases = get_all(source, lease_keys.collect()).await?;
+    Ok(leases)
+}
+
+/// Adds to `replaced` the record of where each history starts, and uses that record to tell expired files from lost
+/// ones.
+///
+/// Call this after the history files are copied. The cluster raises a start before it deletes the old files, so the
+/// record then explains every file that has expired during the round.
+async fn read_history_starts(
+    source: &dyn ObjectStore,
+    plan: &Plan,
+    dated: &DatedFiles,
+    replaced: &mut ObjectBodies,
+    verified: &mut VerifiedFiles,
+) -> anyhow::Result<()> {
+    replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
+    let starts = replaced.get(&ObjectKey::HistoryStarts).and_then(|body| codec::decode(body).ok());
+    // A file that only the copy has, and that has not expired, was lost by the source. Have the verification check that
+    // partition again, so that it reports the loss.
+    dated.distrust_losses(plan, &starts.unwrap_or_default(), &mut verified.history);
+    Ok(())
 }
 
 /// Transfers the write-once objects and the possibly large (*data*) objects of `listing`. Adds their keys to `objects`,

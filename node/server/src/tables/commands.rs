@@ -81,11 +81,14 @@ impl NodeTables {
             let loader = statuses.iter().find(|(_, status)| status.table == source.name);
             let halted = self.halted(table.source);
             let obstacle = log.obstacle().map(|error| error.to_string());
-            let (state, reason) = match (&halted, &obstacle, loader) {
-                (Some(why), ..) => ("halted", why.into()),
-                (None, Some(why), _) => ("waiting", why.into()),
-                (None, None, Some((_, status))) => status.state(),
-                (None, None, None) => ("waiting", "no node runs its loader now".into()),
+            let (state, reason) = if let Some(why) = &halted {
+                ("halted", why.into())
+            } else if let Some(why) = &obstacle {
+                ("waiting", why.into())
+            } else if let Some((_, status)) = loader {
+                status.state()
+            } else {
+                ("waiting", "no node runs its loader now".into())
             };
 
             v1::TableSummary {
@@ -124,11 +127,12 @@ impl NodeTables {
             if self.services.plans.latest().index == index {
                 return Ok(summary);
             }
-            // The thorough load, if one was requested, is done. A plain load suffices for the repetition.
+            // Any extra work of `mode`, such as pruning, is done. A plain load suffices for the repetition.
             mode = LoadMode::Requested;
         }
     }
 
+    /// One attempt of `sync`.
     async fn load_everywhere(
         &self,
         name: &str,
@@ -141,26 +145,7 @@ impl NodeTables {
             self.services.plans.format_level().require(FormatLevel::TABLE_LEDGERS, "pruning a table")?;
         }
 
-        let load_and_wait = async {
-            let loaded = self.load(table, mode, deadline).await;
-            // A refused file does not block other files, so a refused load may have appended rows too.
-            let end = match &loaded {
-                Ok(end) => *end,
-                Err(_) => self.services.segment_logs.of(table).refresh().await.map_or(0, |last| last.end),
-            };
-
-            let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
-            while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
-                if let Some(why) = self.halted(table) {
-                    return Err(ClassifiedError::damaged(format!("the table is halted: {why}")));
-                }
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
-            loaded.map(drop).map_err(|why| {
-                ClassifiedError::refused(why.text_for(policy))
-                    .context("the source is refused, and the last good rows stay")
-            })
-        };
+        let load_and_wait = self.load_and_wait(table, mode, policy, deadline);
 
         // The margin leaves time to fetch the summary.
         let margin = REPLY_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 4);
@@ -180,6 +165,34 @@ impl NodeTables {
         let why = format!("not all nodes serve what the source has yet; the table is {state}");
         // Damage is reported only after the timeout, because the table continues as soon as the segment is restored.
         Err(self.deadline_error(table, why))
+    }
+
+    /// Loads the table, and waits until all nodes have applied its log. The wait is endless, so the caller must limit
+    /// it.
+    async fn load_and_wait(
+        &self,
+        table: SourceId,
+        mode: LoadMode,
+        policy: QuotationPolicy,
+        deadline: Instant,
+    ) -> Result<(), ClassifiedError> {
+        let loaded = self.load(table, mode, deadline).await;
+        // A refused file does not block other files, so a refused load may have appended rows too.
+        let end = match &loaded {
+            Ok(end) => *end,
+            Err(_) => self.services.segment_logs.of(table).refresh().await.map_or(0, |last| last.end),
+        };
+
+        let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
+        while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
+            if let Some(why) = self.halted(table) {
+                return Err(ClassifiedError::damaged(format!("the table is halted: {why}")));
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        loaded.map(drop).map_err(|why| {
+            ClassifiedError::refused(why.text_for(policy)).context("the source is refused, and the last good rows stay")
+        })
     }
 
     /// Requests a load for a lookup, and returns the end of the table log after a load that began after this call.

@@ -1,6 +1,9 @@
 //! The thread of one table loader, which copies the table's source to the table log at an interval and on request.
 //! The *table log* is a series of objects, its *segments*, in the object store.
 //!
+//! `RunningLoader` is the handle of the thread, and `SharedLoader` the state that both share. The thread drives a
+//! `TableLoader`, which does the copying and is replaced after an interruption.
+//!
 //! A `LoadMode` is ordered by thoroughness. Routine polls and the requests of sinks are `Periodic`, the lowest mode;
 //! the requests of users are `Requested` or higher.
 //!
@@ -141,6 +144,7 @@ impl RunningLoader {
         // The regular pause between two checks of the files does not count as lag.
         let lag = Span::from(state.at_end.elapsed().saturating_sub(*file_interval));
         let held = (!state.holds.is_empty()).then(|| "an erasure has paused its loader".to_owned());
+        // A reason why the thread waits right now is shown in place of the outcome of the last load.
         let paused = grant.waiting_for.lock().clone().or(held).map(|why| Err(LoadError::Waiting(why)));
         LoaderStatus { table: table.clone(), outcome: paused.or_else(|| state.outcome.clone()), lag }
     }
@@ -263,13 +267,17 @@ impl SharedLoader {
             }
 
             let pause = self.pause_after_load(is_final, &requests);
-            let minimum_pause =
-                pause.min(if ports.log.end() == end_before_load { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
-            // An explicit request ends the pause immediately; that of a sink only after the minimum.
-            self.wait_for_request(LoadMode::Requested, minimum_pause);
-            self.wait_for_request(LoadMode::Periodic, pause - minimum_pause);
+            let has_written = ports.log.end() != end_before_load;
+            self.wait_for_next_load(pause, has_written);
             self.serve_holds(&mut loader, ports, table);
         }
+    }
+
+    /// Waits for at most `pause`. A user's request ends the wait immediately, and a sink's only after a minimum.
+    fn wait_for_next_load(&self, pause: Duration, has_written: bool) {
+        let minimum_pause = pause.min(if has_written { PAUSE_AFTER_SEGMENT } else { PAUSE_AFTER_CHECK });
+        self.wait_for_request(LoadMode::Requested, minimum_pause);
+        self.wait_for_request(LoadMode::Periodic, pause - minimum_pause);
     }
 
     /// The time until the next load, unless a new request arrives. `is_final` is false if the load must be retried.

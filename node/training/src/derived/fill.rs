@@ -57,9 +57,7 @@ impl FillJob<'_> {
             if starts_over { None } else { served.source(source).and_then(|declared| declared.past.derived.fill) };
         let mut filled_lookups = reader.fills(&target.name).open(previous_fill)?;
 
-        // Turn the previous fill's index into the starting point of the new one. The blocks are reused, except those of
-        // imports that no longer exist. `ends`, the offsets before which the values are final, moves to the backfill's
-        // offsets.
+        // The new index starts with the previous fill's blocks, except those of imports that no longer exist.
         let FillIndex { mut blocks, ends: previous_ends, has_inherited, .. } =
             std::mem::take(&mut filled_lookups.index);
         let imports: BTreeSet<_> =
@@ -68,6 +66,8 @@ impl FillJob<'_> {
             let RecordSequence::Import(id) = place.sequence else { return true };
             imports.contains(&id)
         });
+
+        // An index has final values up to its `ends`. The new fill covers the events before the start of the backfill.
         let source_ends = backfill.at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
         let ends = source_ends.map(|(partition, end)| (partition.number(), *end)).collect();
         filled_lookups.index = FillIndex { blocks, ends, ..FillIndex::default() };

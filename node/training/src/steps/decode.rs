@@ -13,6 +13,7 @@ use featuregrid_actors::training::{EventOrder, KeyBuckets, KeyFilter, QueryScope
 use super::StepTask;
 use super::lookups::{ReadSender, ReceivedAnswers};
 use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
+use crate::TrainingOptions;
 use crate::derived::{LookedUpFacts, LookupSources};
 use crate::events::{self, EventSink, FileGroup};
 use crate::progress::TrainingProgress;
@@ -70,15 +71,7 @@ impl StepTask<'_> {
         let row_buckets = spill_file.buckets(buckets, self.options.memory, query_bytes);
         let mut history = TrainingHistory::new(readable, &scope, filter, row_buckets);
         let mut options = self.options.clone();
-        if let Some(group) = &group {
-            for (partition, start) in &group.starts {
-                history.start_partition(*partition, *start)?;
-            }
-        } else {
-            // The rows of a frame have no offsets, so they are ordered by event time, and numbered by this task.
-            options.order = Some(EventOrder::Time);
-            history.number_from(u64::from(self.number) * FRAME_PART_RECORDS);
-        }
+        self.set_start(group.as_ref(), &mut history, &mut options)?;
 
         // A part of a frame acts as a group that has the number of this task.
         let number = group.as_ref().map_or(self.number, |group| group.number);
@@ -102,16 +95,13 @@ impl StepTask<'_> {
                         sender.advance(evaluator, event, &mut answers, outbox)?;
                     }
                     if let Some(facts) = facts {
-                        // A value from an approximate view is marked for repair. Lift that need if no repair could
-                        // help.
+                        // A value from an approximate view is marked to be computed again. `settle` withdraws that
+                        // request if the view can never become more exact.
                         facts.settle(events);
                     }
                     Ok(())
                 })?;
-                let has_all_answers = sender.finish(outbox)?;
-                if !has_all_answers {
-                    are_lookups_answered = false;
-                }
+                are_lookups_answered &= sender.finish(outbox)?;
                 Ok(())
             })?;
         if !are_lookups_answered {
@@ -142,5 +132,24 @@ impl StepTask<'_> {
         outbox.send(link, &StepMessage::Decoded(group, Box::new(decoded)))?;
         let totals = TrainingTotals { spilled_bytes: spill_file.len(), ..TrainingTotals::default() };
         outbox.send(link, &StepMessage::Totals(Box::new(totals)))
+    }
+
+    /// Tells `history` at which offsets the events of this task begin. Without a `group`, they are a part of a frame.
+    fn set_start(
+        &self,
+        group: Option<&GroupTask>,
+        history: &mut TrainingHistory,
+        options: &mut TrainingOptions,
+    ) -> anyhow::Result<()> {
+        if let Some(group) = group {
+            for (partition, start) in &group.starts {
+                history.start_partition(*partition, *start)?;
+            }
+        } else {
+            // The rows of a frame have no offsets, so they are ordered by event time, and numbered by this task.
+            options.order = Some(EventOrder::Time);
+            history.number_from(u64::from(self.number) * FRAME_PART_RECORDS);
+        }
+        Ok(())
     }
 }

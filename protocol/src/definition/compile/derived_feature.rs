@@ -34,24 +34,31 @@ pub(super) fn resolve(
 ) -> Option<Vec<DerivedFeature>> {
     let results: Vec<_> = view.features.iter().flat_map(draft::FeatureDraft::result_names).collect();
     let results = results.iter().map(|name| name.value.as_str());
-    // A sequence is a list with several fields for each event. Map the name of each of its windows to these fields.
-    let is_sequence = |feature: &&draft::FeatureDraft| {
-        !feature.fields.is_empty()
-            && feature.operator.as_ref().is_some_and(|(operator, _)| operator.list_length().is_some())
-    };
-    let sequences = view.features.iter().filter(is_sequence).flat_map(|feature| {
-        let fields = || feature.fields.iter().map(|field| field.value.clone()).collect();
-        feature.results.iter().map(move |window| (window.name.value.clone(), fields()))
-    });
-
     let scope = FormulaScope {
         derived: &view.derived,
-        sequences: &sequences.collect(),
+        sequences: &sequence_fields(view),
         request: view.request.as_deref(),
         are_results_known: view.are_results_known,
         is_joined: false,
     };
     DerivedResolver::new(scope, results, result_types).resolve_all(errors).map(|(derived, _)| derived)
+}
+
+/// The field names of each *sequence*, by the name of its window. A sequence is a list of records, with several fields
+/// for each event, as in `last_n: [item, price]`.
+fn sequence_fields(view: &ViewDraft) -> BTreeMap<String, Vec<String>> {
+    let mut sequences = BTreeMap::new();
+    for feature in view.features.iter().filter(|feature| !feature.fields.is_empty()) {
+        let is_list = feature.operator.as_ref().is_some_and(|(operator, _)| operator.list_length().is_some());
+        if !is_list {
+            continue;
+        }
+        for window in &feature.results {
+            let fields = feature.fields.iter().map(|field| field.value.clone()).collect();
+            sequences.insert(window.name.value.clone(), fields);
+        }
+    }
+    sequences
 }
 
 /// What the formulas of a view can name, apart from the results before them.
@@ -164,7 +171,7 @@ impl<'d> DerivedResolver<'d> {
 
     fn resolve_one(&mut self, draft_index: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
         let view = self.view;
-        let draft::DerivedDraft { name, formula: syntax, default: written } = &view.derived[draft_index];
+        let draft::DerivedDraft { name, formula: syntax, default: written_default } = &view.derived[draft_index];
         let syntax = syntax.as_ref()?;
         if syntax.names().is_empty() && !view.is_joined {
             let message = "the expression must use a result or a request value";
@@ -172,21 +179,7 @@ impl<'d> DerivedResolver<'d> {
         }
 
         self.resolve_dependencies(syntax, path, errors)?;
-        let (formula, result_type) = match &syntax.shape {
-            // In a joined view, a bare name passes its input through, whatever the type.
-            SyntaxKind::Name(input_name) if view.is_joined && self.record_fields(input_name).is_empty() => {
-                let (input, result_type) = self.find(input_name)?;
-                (Expression::input(input, result_type.item()), result_type)
-            }
-            _ => {
-                let wanted = if view.is_joined { None } else { Some(TypeClass::Number) };
-                let formula = expression::check_result(syntax, wanted, self, errors)?;
-                // `formula.of` is the type of one value. A formula with a maximum length yields a list of such values.
-                let list = formula.length_max().map(|max| ResultType::List(ListType::native(formula.of, max)));
-                let result_type = list.unwrap_or(formula.of.into());
-                (formula, result_type)
-            }
-        };
+        let (formula, result_type) = self.check_feature_formula(syntax, errors)?;
 
         if !view.is_joined && !result_type.is_scalar() {
             let advice =
@@ -201,7 +194,7 @@ impl<'d> DerivedResolver<'d> {
             errors.require_level(FormatLevel::FOUR, name.at, "a derived feature that is no number");
         }
 
-        let default = match written {
+        let default = match written_default {
             None => None,
             Some(word) => Some(default(word, result_type, errors)?),
         };
@@ -209,6 +202,29 @@ impl<'d> DerivedResolver<'d> {
         self.result_indexes.insert(&name.value, self.first + self.sorted.len());
         self.sorted.push(DerivedFeature { name: name.value.clone(), formula, default });
         Some(())
+    }
+
+    /// Type-checks the formula of a derived feature whose dependencies are resolved.
+    fn check_feature_formula(
+        &mut self,
+        syntax: &SyntaxTree,
+        errors: &mut ErrorCollector,
+    ) -> Option<(Expression, ResultType)> {
+        // In a joined view, a bare name passes its input through, whatever the type.
+        if let SyntaxKind::Name(input_name) = &syntax.shape
+            && self.view.is_joined
+            && self.record_fields(input_name).is_empty()
+        {
+            let (input, result_type) = self.find(input_name)?;
+            return Some((Expression::input(input, result_type.item()), result_type));
+        }
+
+        let wanted = if self.view.is_joined { None } else { Some(TypeClass::Number) };
+        let formula = expression::check_result(syntax, wanted, self, errors)?;
+        // `formula.of` is the type of one value. A formula with a maximum length yields a list of such values.
+        let list = formula.length_max().map(|max| ResultType::List(ListType::native(formula.of, max)));
+        let result_type = list.unwrap_or(formula.of.into());
+        Some((formula, result_type))
     }
 
     fn resolve_dependencies(

@@ -105,11 +105,7 @@ fn resolve(
         return reject(errors, at, format!("{} {why}", quoted(&first.name)));
     }
 
-    // `wait` is how long after its end an interval (`every`) closes. Values can only be computed up to `slack` in the
-    // past, and half of that is reserved for takeovers and backlogs. The mutation is a deliberate bug that only tests
-    // enable.
-    let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
-    let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
+    let wait = interval_wait(record, source.slack, source.allowed_lateness);
     let sink = SinkPlan {
         name: chain[0].name.value.clone(),
         since: plan.index,
@@ -141,6 +137,16 @@ fn resolve(
         resolver.add_body(body, errors);
     }
     Some(resolver.sink)
+}
+
+/// For a sink with `every`: how long after the end of an interval the sink waits for late events.
+///
+/// The default is `allowed_lateness`, but at most half of `slack`. Values can be computed only up to `slack` in the
+/// past, and the other half is reserved for takeovers and backlogs.
+fn interval_wait(record: &RecordDraft, slack: Span, allowed_lateness: Span) -> Span {
+    // The mutation is a deliberate bug that only tests enable.
+    let wait_max = if enabled(Mutation::S18WaitWholeSlack) { slack } else { Span(slack.0 / 2) };
+    record.wait.as_ref().map_or(allowed_lateness.min(wait_max), |wait| wait.value)
 }
 
 /// Resolves a service, a view or `view:result`.

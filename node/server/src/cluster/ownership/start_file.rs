@@ -59,9 +59,11 @@ impl LastStart {
     pub(crate) fn record_start(path: &Path, files: &DefinitionSet, plans: &PlanRegistry) {
         let active = plans.latest();
         let mut index = active.revision();
-        // Suppose that the file has version B, which is being backfilled while version A of entry 5 is still in force.
-        // With 5 recorded, an edit back to A would look like a file that was applied since this start, and be ignored.
-        // With 6 recorded, A lies before this start, and the edit is a request.
+        // A backfill towards the files counts as if it had ended, so the next entry is recorded.
+        //
+        // Suppose that the file has version B, which is being backfilled while version A of entry 5 is in force. The
+        // user then edits the file back to A, and restarts. With 5 recorded, A would count as applied since this start,
+        // and the edit would be ignored. With 6 recorded, A lies before this start, and the edit is a request.
         if let Some(backfill) = active.backfill() {
             // `is_in` holds if applying the files to the given definitions would change nothing.
             let targets_files = files.is_in(&backfill.request.definitions) && backfill.request.import.is_none();

@@ -1,6 +1,9 @@
 //! This node's view of the cluster members. Gossip supplies each member's address and liveness, and heartbeats supply
 //! its name and the ranges that it owns and serves.
 //!
+//! Several nodes may *hold* a range, which means that they serve its reads. One node *owns* the range, and writes its
+//! snapshots.
+//!
 //! An *incarnation* is one run of a node's process, and later ones compare as greater. Liveness is ordered `Alive` <
 //! `Suspect` < `Down`. A member's *intent* tells whether it stays in the cluster, pauses or leaves.
 
@@ -163,8 +166,8 @@ pub(super) struct Membership {
     pub(super) heard: Notify,
     /// The location of the object store.
     pub(super) store: OnceLock<String>,
-    /// When a peer last sent a time that agrees with the object store's clock, and how far the local clock was ahead of
-    /// it.
+    /// The last clock comparison with a peer whose clock agrees with the object store's: when it was made, and how far
+    /// the local clock was ahead.
     pub(super) verified_time: Mutex<Option<(MonotonicTime, Span)>>,
 }
 

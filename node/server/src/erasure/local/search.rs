@@ -139,11 +139,13 @@ impl<'a> LocalSearch<'a> {
             &services.objects,
         );
         let mut count = |dead_letter: DeadLetter| {
+            // The eraser has a replacement only for a dead letter of the keys.
             let is_found = eraser.remains(&dead_letter)?.is_some();
             self.count(DEAD_LETTERS, is_found, |mentions| mentions.is_in_record(&dead_letter.as_record()));
             check(self.is_cancelled)
         };
 
+        // The callback cannot return an error, so it saves the error and stops the iteration with `false`.
         let mut counted = Ok(());
         dead_letter_file.for_each(&mut |dead_letter| {
             counted = count(dead_letter);
@@ -159,8 +161,9 @@ impl<'a> LocalSearch<'a> {
 
         for source in self.plan.sources.ids() {
             log.for_each(source, &mut |partition, record| {
-                let is_found =
-                    eraser.prepare(partition, record)?.is_some_and(|topic| topic.is_erased(partition, record));
+                let is_found = eraser
+                    .prepare(partition, record)?
+                    .is_some_and(|topic_eraser| topic_eraser.is_erased(partition, record));
                 self.count(LOG, is_found, |mentions| mentions.is_in_record(record));
                 Ok(())
             })?;

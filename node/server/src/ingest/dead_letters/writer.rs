@@ -105,6 +105,7 @@ impl DeadLetterWriter {
         let ticket = queue.submitted;
         drop(queue);
 
+        // Only the first submission of a batch must wake the thread, which later takes the whole queue.
         if is_first {
             self.shared.changed.notify_all();
         }
@@ -145,6 +146,7 @@ impl Drop for DeadLetterWriter {
     }
 }
 
+/// The writer thread. The queue's lock is released during each wait and each write.
 fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
     let obstacle = ObstacleReporter::new(ObstacleCause::DeadLetters);
     let is_done = |queue: &Queue| shared.written.load(Ordering::Acquire) == queue.submitted;
@@ -171,14 +173,7 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
 
         let mut backoff = RetryPolicy::OUTAGE.backoff();
         while let Err(error) = MutexGuard::unlocked(&mut queue, || store.write(&dead_letters)) {
-            match error {
-                DeadLetterError::Topic(error) => error.report(&obstacle),
-                DeadLetterError::Damaged { .. } => obstacle.report(error.to_string(), "then restart"),
-                DeadLetterError::Schema(_) => obstacle.report(error.to_string(), "check the object store"),
-                DeadLetterError::File { path, error } => {
-                    obstacle.report(format!("a write to {path}: {error}"), "check disk space and permissions");
-                }
-            }
+            report_failure(error, &obstacle);
             shared.is_failing.store(true, Ordering::Relaxed);
             shared.changed.wait_while_for(&mut queue, |queue| !queue.closed, backoff.next_delay());
             if queue.closed {
@@ -193,6 +188,18 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
             submitter.unpark();
         }
         shared.changed.notify_all();
+    }
+}
+
+/// Shows a failed write to the operator, with advice.
+fn report_failure(error: DeadLetterError, obstacle: &ObstacleReporter) {
+    match error {
+        DeadLetterError::Topic(error) => error.report(obstacle),
+        DeadLetterError::Damaged { .. } => obstacle.report(error.to_string(), "then restart"),
+        DeadLetterError::Schema(_) => obstacle.report(error.to_string(), "check the object store"),
+        DeadLetterError::File { path, error } => {
+            obstacle.report(format!("a write to {path}: {error}"), "check disk space and permissions");
+        }
     }
 }
 

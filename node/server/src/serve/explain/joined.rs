@@ -43,13 +43,15 @@ type JoinedEntities = BTreeMap<usize, JoinedEntity>;
 pub(super) async fn explain(explainer: &mut Explainer<'_>, view: usize) -> Result<v1::ExplainResponse, Status> {
     let plan = Arc::clone(&explainer.plan);
     let request = explainer.request;
+    // Prepare a read of this view alone, to get the evaluator of its formulas.
     let joined_read = JoinedRead::new(&plan, vec![ResultSelection { view, results: Arc::default() }]);
     let (_, evaluator) = &joined_read.joined[0];
     let joined = evaluator.view;
 
     // The joined view and each view that it joins have their own request values, for a single row.
     let views = joined_read.views();
-    let request_columns = sent(&plan, &views, 1, &request.request)?;
+    let row_count = 1;
+    let request_columns = sent(&plan, &views, row_count, &request.request)?;
     let request_values: BTreeMap<_, _> = views.into_iter().zip(request_columns).collect();
     let request_row = request_values[&view].row(0);
 

@@ -2,6 +2,16 @@
 //!
 //! An event is late if it is more than `allowed_lateness` behind the maximum event time of its partition. Ingest does
 //! not report this per event, but the two positions bound that maximum, and count the late records in between.
+//!
+//! For example, an event of 10:00 is pushed with an `allowed_lateness` of five minutes:
+//!
+//! ```text
+//! maximum before   maximum after   late counter   verdict
+//! 10:07            any             any            late
+//! 10:01            10:03           any            in time
+//! 10:01            10:07           unchanged      in time
+//! 10:01            10:07           raised         late if the event is the last record, and otherwise unknown
+//! ```
 
 use std::collections::BTreeMap;
 use std::time::Instant;

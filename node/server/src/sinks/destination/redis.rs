@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use featuregrid_actors::sinks::encode::to_text;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan};
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan, SinkSlot};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::value::Value;
 use futures_util::{StreamExt, stream};
@@ -61,6 +61,7 @@ impl RedisSink {
         let writes =
             stream::iter(indexes).map(|at| write(connection.clone(), context, to, batch, at)).buffered(IN_FLIGHT);
         let written: Vec<_> = tokio::time::timeout(2 * TIMEOUT, writes.collect()).await.with_context(timed_out)?;
+        // The connection was taken out above. Put it back for the next batch, unless it has failed.
         if !written.iter().any(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))) {
             *current = Some(connection);
         }
@@ -142,34 +143,54 @@ fn script_call(
         .arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000));
 
     let guard = format!("_fg:{}", sink.name);
-    let parts = key::parts(&record.key);
-    // A record is a list of values, and the sink's slot with the same index has the name and type of each. Only the
-    // first `sink.columns` values are sent. `features` and `flag` yield them as (view, slot, value).
-    let slot_indexes = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |at| (view, *at)));
-    let features =
-        slot_indexes.filter(|(_, at)| *at < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
-    // The column that flags approximate inputs, if the sink has one. In Feast's layout, it belongs to the first view.
-    let flag = sink.inexact_input.map(|at| (&sink.views[0], &sink.slots[at], &record.values[at]));
-
     if to.layout == RedisLayout::Plain {
-        let entity = parts.join(":");
-        call.key(format!("{entity}:{guard}"));
-        // The script deletes a key whose argument is empty, and otherwise stores what follows the `=`.
-        for (_, slot, value) in features {
-            call.key(format!("{entity}:{}", slot.name)).arg(if *value == Value::Null {
-                String::new()
-            } else {
-                format!("={}", to_text(value))
-            });
-        }
-        if let Some((_, slot, value)) = flag {
-            // The key of the flag includes the sink's name, because several sinks may write one entity.
-            call.key(format!("{entity}:{}:{}", slot.name, sink.name)).arg(format!("={value}"));
-        }
-        return Ok(call);
+        add_plain_arguments(&mut call, &guard, sink, record);
+    } else {
+        add_feast_arguments(&mut call, &guard, context, to, sink, record)?;
+    }
+    Ok(call)
+}
+
+/// The features to write, each as the name of its view, its slot and its value.
+///
+/// A record is a list of values, and the sink's slot with the same index has the name and type of each. Only the first
+/// `sink.columns` values are sent.
+fn features<'a>(
+    sink: &'a SinkPlan,
+    record: &'a SinkRecord,
+) -> impl Iterator<Item = (&'a str, &'a SinkSlot, &'a Value)> {
+    let slot_indexes = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |at| (view, *at)));
+    let sent = slot_indexes.filter(move |(_, at)| *at < sink.columns);
+    sent.map(move |(view, at)| (&*view.name, &sink.slots[at], &record.values[at]))
+}
+
+/// The plain layout has one key for the guard, and one for each feature. The script deletes a key whose argument is
+/// empty, and otherwise stores what follows the `=`.
+fn add_plain_arguments(call: &mut ScriptInvocation<'static>, guard: &str, sink: &SinkPlan, record: &SinkRecord) {
+    let entity = key::parts(&record.key).join(":");
+    call.key(format!("{entity}:{guard}"));
+    for (_, slot, value) in features(sink, record) {
+        let argument = if *value == Value::Null { String::new() } else { format!("={}", to_text(value)) };
+        call.key(format!("{entity}:{}", slot.name)).arg(argument);
     }
 
-    // Feast's layout has one hash per entity. The name of the guard's field is followed by pairs of field and value.
+    // The flag for approximate inputs has the sink's name in its key, because several sinks may write one entity.
+    if let Some(at) = sink.inexact_input {
+        let value = &record.values[at];
+        call.key(format!("{entity}:{}:{}", sink.slots[at].name, sink.name)).arg(format!("={value}"));
+    }
+}
+
+/// Feast's layout has one hash per entity. The name of the guard's field is followed by pairs of field and value.
+fn add_feast_arguments(
+    call: &mut ScriptInvocation<'static>,
+    guard: &str,
+    context: &SinkContext,
+    to: &RedisDestination,
+    sink: &SinkPlan,
+    record: &SinkRecord,
+) -> Result<(), SinkError> {
+    let parts = key::parts(&record.key);
     let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
     // Feast gives an entity without join keys a dummy key with an empty value.
     let keyless = parts.is_empty().then_some((key::FEAST_KEYLESS_COLUMN, ""));
@@ -181,9 +202,12 @@ fn script_call(
     for view in &sink.views {
         call.arg(format!("_ts:{}", view.name)).arg(feast_layout::timestamp(record.at.0));
     }
-    for (view, slot, value) in features.chain(flag) {
+
+    // The flag for approximate inputs is written like a feature of the first view.
+    let flag = sink.inexact_input.map(|at| (&*sink.views[0].name, &sink.slots[at], &record.values[at]));
+    for (view_name, slot, value) in features(sink, record).chain(flag) {
         feast_layout::check_items(slot, value)?;
-        call.arg(&feast_layout::field(&view.name, &slot.name)[..]).arg(feast_layout::value(slot.of, value));
+        call.arg(&feast_layout::field(view_name, &slot.name)[..]).arg(feast_layout::value(slot.of, value));
     }
-    Ok(call)
+    Ok(())
 }

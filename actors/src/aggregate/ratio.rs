@@ -1,4 +1,8 @@
 //! The exact ratio of two integers as the nearest f64, ties to even: one rounding, the same on every machine.
+//!
+//! Rounding needs only two facts about what follows the 53 bits of the mantissa. The *guard bit* is the next bit of the
+//! quotient, and is worth half of the mantissa's last bit. The *sticky bit* tells whether anything after the guard bit
+//! is non-zero.
 
 use std::cmp::Ordering;
 
@@ -11,8 +15,9 @@ const EXACT: U256 = U256::new(1 << f64::MANTISSA_DIGITS);
 /// Quotient bits before rounding: the mantissa and a guard bit. Lower bits matter only as zero or non-zero.
 const QUOTIENT_BITS: u32 = f64::MANTISSA_DIGITS + 1;
 
-/// `numerator / denominator`, correctly rounded. The denominator lies in 1 to 2^126, as every `n x 10^scale` does;
-/// so the result is 0 or between 2^-126 and 2^127 and never subnormal.
+/// `numerator / denominator`, correctly rounded. The denominator must be positive and below 2^126. This holds for the
+/// mean of `n` decimals, which divides by `n x 10^scale`. So the magnitude of the result is 0 or between 2^-126 and
+/// 2^127, and never subnormal.
 #[must_use]
 pub fn nearest(numerator: i128, denominator: u128) -> f64 {
     debug_assert!(denominator > 0 && denominator < 1 << 126, "a mean divides by n x 10^scale");

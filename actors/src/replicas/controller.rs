@@ -28,8 +28,7 @@ use crate::ports::MonotonicTime;
 pub enum ControllerEffect {
     /// Replace the view that other threads see.
     Publish(Arc<ReplicaView>),
-    /// An effect of the engine. The controller has already responded to `Restore`, and has applied role changes to the
-    /// table.
+    /// An effect of the engine. The controller has already done its own part, such as changing a role in the table.
     Ownership(OwnershipEffect),
     Replica(ReplicaCommand),
     /// A transfer has ended. `to` is the new owner, or `None` after a failure. `paused` is how long the range's
@@ -105,8 +104,8 @@ impl RangeController {
         has_no_table_yet && self.engine.is_running() && self.engine.ranges().into_iter().all(is_placed)
     }
 
-    /// Restores the ranges that are placed here. A node without any takes the first, because a log reader derives its
-    /// position from a range.
+    /// Restores the ranges that are placed on this node. If there are none, restores the cluster's first range anyway,
+    /// because the node's log readers take their start offsets from a local replica.
     pub fn start_replicas(&mut self, now: MonotonicTime) {
         let ranges = self.engine.ranges();
         let is_here = |range: &RangeId| self.rebalancer.placement().replicas(*range).contains(&self.me);
@@ -191,12 +190,12 @@ impl RangeController {
         let stays = members.iter().any(|member| member.node() == self.me && member.intent == MemberIntent::Stay);
         self.table.set_demands(now, |range| {
             let placed = self.rebalancer.placement().replicas(range);
-            let is_served =
+            let includes_all_placed =
                 |advertisers: Vec<NodeId>| !placed.is_empty() && placed.iter().all(|node| advertisers.contains(node));
             if placed.contains(&self.me) {
                 // Restore a replica if there is none.
                 ReplicaDemand::Hold
-            } else if stays && self.view.serves_reads(range) && is_served(holders(range)) {
+            } else if stays && self.view.serves_reads(range) && includes_all_placed(holders(range)) {
                 // Drop the replica, because all nodes on which the range is placed serve it.
                 ReplicaDemand::Release
             } else {
@@ -220,10 +219,10 @@ impl RangeController {
 
     /// Queues effects of the engine, and applies them to the table.
     fn follow(&mut self, now: MonotonicTime, effects: Vec<OwnershipEffect>) {
-        let mut is_booting = false;
+        let mut must_confirm_restore = false;
         for effect in effects {
             match &effect {
-                OwnershipEffect::Restore => is_booting = true,
+                OwnershipEffect::Restore => must_confirm_restore = true,
                 OwnershipEffect::Split { bits } => {
                     self.handovers.clear();
                     self.table.split(now, *bits);
@@ -245,9 +244,9 @@ impl RangeController {
             self.effects.push_back(ControllerEffect::Ownership(effect));
         }
 
-        // `Restore` asks to drop state from before the lease. A controller lives for only one lease and has no such
-        // state, so it confirms immediately.
-        if is_booting {
+        // The engine emits `Restore` when it has obtained its lease, and then waits until all older state is dropped. A
+        // controller lives for only one lease and has no older state, so it confirms immediately.
+        if must_confirm_restore {
             self.drive(now, OwnershipEngine::on_restored);
         }
     }

@@ -1,10 +1,13 @@
 //! Assigns ranges to the shards of a node, and groups rows by their shard.
+//!
+//! A *range* consists of the keys whose hashes share a prefix. A *shard* holds the state of several ranges.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::{Row, RowBatch};
 
-/// Each shard has an equal, contiguous share of all ranges. After a split, it has their children.
+/// Each shard has an equal, contiguous share of all ranges. With 8 ranges and 2 shards, shard 0 has the ranges 0 to 3.
+/// If a range is later split into smaller ones, these stay in the same shard.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardAssignment {
     /// There are `1 << bits` ranges.
@@ -53,11 +56,11 @@ impl ShardAssignment {
     /// The ranges of each shard.
     #[must_use]
     pub fn split(self) -> Vec<Vec<RangeId>> {
-        let mut split = vec![Vec::new(); self.shards];
+        let mut by_shard = vec![Vec::new(); self.shards];
         for range in RangeId::split_evenly(self.ranges()) {
-            split[self.shard_of(range)].push(range);
+            by_shard[self.shard_of(range)].push(range);
         }
-        split
+        by_shard
     }
 
     /// Groups the rows by shard, with a counting sort.

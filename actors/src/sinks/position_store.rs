@@ -23,7 +23,8 @@ const WRITE_EVERY: Span = Span::seconds(1);
 /// The least time between two reads, or two writes.
 const REQUEST_SPACING: Span = Span::millis(100);
 
-/// The positions that ranges have reached once all records before the checkpoint are delivered.
+/// New positions for some ranges, to be recorded when the records before them are delivered. Each grant names a range,
+/// and the epoch in which this node owns it.
 pub(super) type SinkCheckpoint = Vec<(RangeGrant, Arc<SinkPosition>)>;
 
 #[derive(Debug)]
@@ -96,12 +97,24 @@ impl PositionStore {
         self.is_urgent = true;
     }
 
+    /// Starts a read or a write if one is due, and returns the requests to send to the store.
     pub(super) fn poll(&mut self, now: MonotonicTime, plan: &Plan, ids: &mut RequestIdAllocator) -> Vec<StoreRequest> {
+        self.start_load_if_due(now);
+        self.start_write_if_due(now, plan);
+
+        let mut requests = self.loading.as_mut().map(|(load, _)| load.poll(now, ids)).unwrap_or_default();
+        requests.extend(self.writing.as_mut().and_then(|(write, _)| write.poll(now, ids)));
+        requests
+    }
+
+    fn start_load_if_due(&mut self, now: MonotonicTime) {
         let needs_load = std::mem::take(&mut self.needs_load);
         if needs_load && self.retry.is_due(now) && self.loaded_from.is_none_or(|last| now - last >= REQUEST_SPACING) {
             self.loading.get_or_insert_with(|| (BatchGet::prefix(ObjectPrefix::SinkPositions), now));
         }
+    }
 
+    fn start_write_if_due(&mut self, now: MonotonicTime, plan: &Plan) {
         let write_interval = if self.is_urgent { REQUEST_SPACING } else { WRITE_EVERY };
         if self.writing.is_none() && self.stored < self.changes && now - self.last_write >= write_interval {
             self.last_write = now;
@@ -116,10 +129,6 @@ impl PositionStore {
                 Err(_) => self.retry.fail(now, "the positions of all sinks exceed 4 MiB; remove some sinks".to_owned()),
             }
         }
-
-        let mut requests = self.loading.as_mut().map(|(load, _)| load.poll(now, ids)).unwrap_or_default();
-        requests.extend(self.writing.as_mut().and_then(|(write, _)| write.poll(now, ids)));
-        requests
     }
 
     pub(super) fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {

@@ -1,5 +1,9 @@
 //! Stores the decoded rows of a training set in buckets by key, in order of arrival. The rows spill to a temporary file
 //! when they exceed their memory budget.
+//!
+//! Each bucket is a *list* of rows, stored in *chunks* of about 16 KiB. A chunk is either *held* in memory or *spilled*
+//! to the file. Each row has a *tag* with the caller's data about it, such as its `RowOrigin`. The *replay* later
+//! applies the rows of each bucket to compute the features.
 
 use std::borrow::Cow;
 use std::fmt::Debug;

@@ -89,6 +89,14 @@ pub(super) struct ImportArguments {
     output: OutputFormat,
 }
 
+impl ImportArguments {
+    /// Only a dry run may lack `--until`. The cluster then checks the current time as a placeholder, so the effects,
+    /// warnings and refusal in its reply are irrelevant.
+    fn has_until(&self) -> bool {
+        self.until.is_some()
+    }
+}
+
 /// The exit code is 0 only if reads include the events, or if a dry run found no problem.
 pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
     let ImportArguments { dry_run, output, .. } = &arguments;
@@ -106,35 +114,14 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         if *dry_run && request.last_erasure > 0 { upload(&mut client, &request, &prepared, &[]).await? } else { 0 };
     print_warnings(about_erased(erased_in_dry_run).as_slice());
 
-    // Only a dry run may lack --until. The current time is then a placeholder, so its effects, warnings and refusal are
-    // irrelevant.
-    let has_until = arguments.until.is_some();
     let mut report = report(&prepared.counts, &checked);
     if *output == OutputFormat::Table {
-        show_rows(&prepared.counts, &request, &checked);
-        if !checked.is_in_force {
-            if *dry_run && request.from_micros.is_none() {
-                show_safe_times(&prepared.counts, &checked, allowed_lateness);
-            }
-            if has_until {
-                show_effects(&prepared.counts, &checked);
-            }
-        }
+        show_check(&arguments, &prepared.counts, &request, &checked, allowed_lateness);
     } else {
-        let warnings: &[String] = match &checked.change {
-            Some(change) if has_until => &change.warnings,
-            _ => &[],
-        };
-        print_warnings(warnings);
-        if *dry_run {
-            report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
-            report["warnings"] = warnings.iter().cloned().chain(about_erased(erased_in_dry_run)).collect();
-            report["erased"] = erased_in_dry_run.into();
-            say!("{report}");
-        }
+        show_check_as_json(&arguments, &checked, erased_in_dry_run, &mut report);
     }
 
-    let is_refused = has_until && !checked.refusal.is_empty();
+    let is_refused = arguments.has_until() && !checked.refusal.is_empty();
     ensure!(!is_refused, ClassifiedError::refused(checked.refusal));
     if *dry_run {
         return Ok(ExitCode::SUCCESS);
@@ -328,6 +315,42 @@ fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {
         "last_hour": { "files": counts.last_hour, "topic": checked.last_hour_events },
         "refusal": (!checked.refusal.is_empty()).then_some(&checked.refusal), "in_force": checked.is_in_force,
     })
+}
+
+/// Prints the result of the cluster's check as text.
+fn show_check(
+    arguments: &ImportArguments,
+    counts: &ImportCounts,
+    request: &ImportRequest,
+    checked: &ImportResponse,
+    allowed_lateness: Span,
+) {
+    show_rows(counts, request, checked);
+    if checked.is_in_force {
+        return;
+    }
+    if arguments.dry_run && request.from_micros.is_none() {
+        show_safe_times(counts, checked, allowed_lateness);
+    }
+    if arguments.has_until() {
+        show_effects(counts, checked);
+    }
+}
+
+/// Prints the warnings of the cluster's check. A dry run ends with the check, so its `report` is completed and printed
+/// too.
+fn show_check_as_json(arguments: &ImportArguments, checked: &ImportResponse, erased_rows: u64, report: &mut Value) {
+    let warnings: &[String] = match &checked.change {
+        Some(change) if arguments.has_until() => &change.warnings,
+        _ => &[],
+    };
+    print_warnings(warnings);
+    if arguments.dry_run {
+        report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
+        report["warnings"] = warnings.iter().cloned().chain(about_erased(erased_rows)).collect();
+        report["erased"] = erased_rows.into();
+        say!("{report}");
+    }
 }
 
 fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportResponse) {

@@ -3,9 +3,14 @@
 //! A joined view has no state: it combines the results of other views, its joins. A join reads its view with the join
 //! keys of the spine (the requested keys and times), or with a `key` expression.
 //!
-//! Each set of results is stored under a number, its *read index* (`read`). Every view and joined view has one. A join
-//! with a `key` has its own too, because it reads another entity; any other join uses the read index of its view. For
-//! example, with views 0 and 1 and joined view 2, a join of view 1 with a `key` has `view` 1 and `read` 3.
+//! Each set of results is stored under a number, its *read index* (`read`). For example:
+//!
+//! ```text
+//! read   results
+//! 0, 1   the views 0 and 1, for the spine's keys; joins without a `key` use these too
+//! 2      a joined view
+//! 3      view 1 again, for the other entity that the `key` of a join names
+//! ```
 
 use std::borrow::Cow;
 
@@ -74,22 +79,24 @@ impl<'a> SpineJoins<'a> {
     /// column `tokens`) that did not include the joined view or one of its joins.
     pub(crate) fn evaluate(&self, results: &mut TrainingResults) -> anyhow::Result<()> {
         for (read, evaluator) in &self.views {
-            for (number, row) in self.spine.rows.iter().enumerate() {
+            for (row_index, row) in self.spine.rows.iter().enumerate() {
                 let has_all_joins = evaluator.view.joins.iter().all(|join| match join.key {
                     // The key may be null, so it suffices that the row requests the join.
                     Some(_) => row.query(join.read).is_some(),
-                    None => has_results(results, join.read, number),
+                    None => has_results(results, join.read, row_index),
                 });
                 if has_all_joins
-                    && let Some(readings) = self.with_row(*read, number, results, |inputs| evaluator.results(inputs))?
+                    && let Some(readings) =
+                        self.with_row(*read, row_index, results, |inputs| evaluator.results(inputs))?
                 {
-                    results.put(number, *read, &readings, EdgePrecision::Exact);
+                    results.put(row_index, *read, &readings, EdgePrecision::Exact);
                 }
             }
             // Put the new results into spine order.
             results.arrange([*read]);
         }
 
+        // Drop the columns that were needed only as inputs of the joins.
         results.retain_outputs();
         Ok(())
     }

@@ -1,9 +1,16 @@
-//! Appends newly decoded chunks to the ring buffer and sends them to subscribers. Each subscription is identified by
-//! its generation, and has a credit that limits its unacknowledged frames.
+//! Sends the newly decoded rows of a partition to the nodes that subscribe to them.
 //!
-//! A subscription's *cursor* is the position after its last frame. The subscription is `Live` if the cursor is in the
-//! buffer, `Ahead` if it is past the buffer's head, and otherwise `Queued` for a `Replay` of the log. `Mutation`
-//! branches are deliberate bugs that only tests enable.
+//! A *chunk* has the rows of consecutive offsets. The latest chunks are in a ring buffer, whose *head* is the position
+//! after the newest one. A *frame* is a chunk reduced to the key ranges of one subscription.
+//!
+//! A subscription is identified by its *generation*, and its *credit* limits its unacknowledged frames. The position
+//! after its last frame, the *cursor*, decides its stage:
+//!
+//! - `Live`: the cursor is in the buffer, which supplies the frames.
+//! - `Ahead`: the cursor is past the head, so there is nothing to send yet.
+//! - `Queued`, and later `Replay`: the buffer lacks the next rows, so they must be read from the log again.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::sync::Arc;
 
@@ -23,8 +30,9 @@ impl FeedSender {
         if chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
         }
-        let (active_index, activation_offset) = self.active;
-        if chunk.index < active_index && chunk.to > activation_offset {
+        let (latest_version, applies_from) = self.active;
+        let is_outdated = chunk.index < latest_version && chunk.to > applies_from;
+        if is_outdated {
             self.reread(out);
             return;
         }
@@ -89,7 +97,7 @@ impl FeedSender {
         }
     }
 
-    /// Sends `chunk`, which begins at the cursor, filtered to the subscription's set.
+    /// Sends those rows of `chunk` that are in the subscription's key ranges. The chunk must begin at the cursor.
     pub(super) fn send(
         &mut self,
         now: Timestamp,

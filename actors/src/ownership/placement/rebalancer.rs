@@ -38,7 +38,8 @@ pub struct Rebalancer {
     changed: MonotonicTime,
     /// Departed members that may return, with their last state and departure time.
     absent: BTreeMap<NodeId, (PlacementMember, MonotonicTime)>,
-    /// Incarnations that block a claim or a proposal and are not live members, and since when.
+    /// Incarnations that are not live members, but whose lease (their time-limited right to write) is in this node's
+    /// way. The value tells since when.
     unknown_blockers: BTreeMap<Incarnation, MonotonicTime>,
     /// Ranges without a known live owner, and since when.
     orphans: BTreeMap<RangeId, MonotonicTime>,
@@ -123,19 +124,27 @@ impl Rebalancer {
         let mut effects = self.report_failures(now, engine);
         let ranges = engine.ranges();
         let desired = self.desired_ranges(now, &ranges, claims, |range| engine.manifest(range).is_some());
-        effects.extend(engine.set_desired(now, &if self.may_claim { desired } else { RangeSet::default() }));
+        let to_claim = if self.may_claim { desired } else { RangeSet::default() };
+        effects.extend(engine.set_desired(now, &to_claim));
         effects.extend(self.start_transfers(now, &ranges, engine));
 
-        let is_in_place =
-            |range: &RangeId| engine.manifest(*range).is_some() == (self.placement.owner(*range) == Some(self.me));
-        let is_settled = self.may_claim
+        self.settled = self.has_nothing_to_do(&ranges, engine).then(|| claims.clone());
+        effects
+    }
+
+    /// Whether this node owns exactly the ranges that the placement assigns to it, and no timeout is running.
+    fn has_nothing_to_do(&self, ranges: &[RangeId], engine: &OwnershipEngine) -> bool {
+        let is_in_place = |range: &RangeId| {
+            let owns = engine.manifest(*range).is_some();
+            let should_own = self.placement.owner(*range) == Some(self.me);
+            owns == should_own
+        };
+        self.may_claim
             && self.absent.is_empty()
             && self.orphans.is_empty()
             && self.unknown_blockers.is_empty()
-            && members.iter().all(|member| member.liveness == MemberLiveness::Alive)
-            && ranges.iter().all(is_in_place);
-        self.settled = is_settled.then(|| claims.clone());
-        effects
+            && self.members.iter().all(|member| member.liveness == MemberLiveness::Alive)
+            && ranges.iter().all(is_in_place)
     }
 
     /// Whether the last run left nothing to do, none of its inputs has changed, and the engine has no work in progress.
@@ -165,16 +174,7 @@ impl Rebalancer {
         let current_owner =
             |range: RangeId| if owns(range) { Some(self.me) } else { self.announced_owner(range, claims) };
         let placement = Placement::of(ranges, self.replicas, &candidates, current_owner);
-
-        let mut orphans = BTreeMap::new();
-        for &range in ranges {
-            // An owner *releases* a range to the target of a transfer. The target may crash before it announces its
-            // claim, so a released range counts as ownerless.
-            if !owns(range) && (self.is_claimable(range, claims) || claims.is_released(range)) {
-                let since = self.orphans.get(&range).copied().unwrap_or(now);
-                orphans.insert(range, since);
-            }
-        }
+        let orphans = self.find_orphans(now, ranges, claims, &owns);
 
         // If a range stays ownerless for too long, its fallback owner claims it regardless of the placement.
         let inherits = |range: RangeId| {
@@ -187,6 +187,26 @@ impl Rebalancer {
         self.orphans = orphans;
         self.placement = placement;
         desired
+    }
+
+    /// The ranges without a known live owner, each with the time of the run that first found it so.
+    fn find_orphans(
+        &self,
+        now: MonotonicTime,
+        ranges: &[RangeId],
+        claims: &AnnouncedClaims,
+        owns: impl Fn(RangeId) -> bool,
+    ) -> BTreeMap<RangeId, MonotonicTime> {
+        let mut orphans = BTreeMap::new();
+        for &range in ranges {
+            // An owner *releases* a range to the target of a transfer. The target may crash before it announces its
+            // claim, so a released range counts as ownerless.
+            if !owns(range) && (self.is_claimable(range, claims) || claims.is_released(range)) {
+                let since = self.orphans.get(&range).copied().unwrap_or(now);
+                orphans.insert(range, since);
+            }
+        }
+        orphans
     }
 
     /// The node that has announced the range, unless it has restarted since. Nodes that joined after the restart never
@@ -271,15 +291,16 @@ impl Rebalancer {
         effects
     }
 
-    /// Transfers misplaced ranges, a few at a time; the limit is higher if this node is leaving.
+    /// Transfers misplaced ranges, a few at a time, after the membership has been stable for a while. A node that is
+    /// about to pause or leave does not wait, and moves more ranges at a time.
     fn start_transfers(
         &self,
         now: MonotonicTime,
         ranges: &[RangeId],
         engine: &mut OwnershipEngine,
     ) -> Vec<OwnershipEffect> {
-        let is_leaving = self.member(self.me).is_some_and(|member| member.intent != MemberIntent::Stay);
-        if !is_leaving && now - self.changed < MEMBERSHIP_STABLE_AFTER {
+        let is_stopping = self.member(self.me).is_some_and(|member| member.intent != MemberIntent::Stay);
+        if !is_stopping && now - self.changed < MEMBERSHIP_STABLE_AFTER {
             return Vec::new();
         }
 
@@ -287,7 +308,7 @@ impl Rebalancer {
             ownership.outgoing_transfer().is_some_and(|source| source.phase() != TransferPhase::Moved)
         };
         let moving = ranges.iter().filter_map(|range| engine.ownership(*range)).filter(is_moving).count();
-        let moves_max = if is_leaving { LEAVE_MOVES_MAX } else { MOVES_MAX };
+        let moves_max = if is_stopping { LEAVE_MOVES_MAX } else { MOVES_MAX };
         let mut room = moves_max.saturating_sub(moving);
 
         let mut effects = Vec::new();

@@ -76,12 +76,7 @@ impl<'p> LineageGraph<'p> {
         let columns: BTreeMap<_, _> =
             self.boxes.iter().map(|vertex| (*vertex, ranks.range(..box_ranks[vertex]).count())).collect();
 
-        // A column has a slot for each of its boxes, and a thin one for each earlier box whose edges pass through.
-        let slots_of = |column: usize| -> BTreeSet<LineageBox<'p>> {
-            let skipping = self.edges.iter().filter(|(from, to)| columns[from] < column && column < columns[to]);
-            let in_column = self.boxes.iter().filter(|vertex| columns[*vertex] == column);
-            in_column.chain(skipping.map(|(from, _)| from)).copied().collect()
-        };
+        let slots_of = |column: usize| self.slots_in(column, &columns);
         let slot_height =
             |column: usize, vertex: &LineageBox<'p>| ROW_GAP + if columns[vertex] == column { BOX_HEIGHT } else { 0 };
         let column_height = |column| slots_of(column).iter().map(|vertex| slot_height(column, vertex)).sum::<usize>();
@@ -89,20 +84,16 @@ impl<'p> LineageGraph<'p> {
 
         let mut centers = BTreeMap::new();
         for column in 0..ranks.len() {
-            // Order the slots by the mean position of their inputs in the previous column, so that few edges cross.
+            // Placing each slot near its inputs makes few edges cross.
             let mut slots = Vec::from_iter(slots_of(column));
             slots.sort_by_cached_key(|&vertex| {
                 // Edges that pass through continue from the slot of the same box.
                 let is_passing_through = columns[&vertex] != column;
                 let inputs = if is_passing_through { vec![vertex] } else { self.upstream(vertex).collect() };
-                // Slots without inputs, such as all of column 0, go last.
-                if inputs.is_empty() {
-                    return usize::MAX;
-                }
-                let sum: usize = inputs.iter().map(|from| centers[&(column - 1, *from)]).sum();
-                sum / inputs.len()
+                mean_input_center(&inputs, column, &centers)
             });
 
+            // Stack the slots, with the whole stack centered vertically.
             let mut top = (height - column_height(column)) / 2;
             for vertex in slots {
                 centers.insert((column, vertex), top + slot_height(column, &vertex) / 2);
@@ -110,6 +101,13 @@ impl<'p> LineageGraph<'p> {
             }
         }
         ColumnLayout { columns, centers, height }
+    }
+
+    /// A column has a slot for each of its boxes, and a thin one for each earlier box whose edges pass through.
+    fn slots_in(&self, column: usize, columns: &BTreeMap<LineageBox<'p>, usize>) -> BTreeSet<LineageBox<'p>> {
+        let skipping = self.edges.iter().filter(|(from, to)| columns[from] < column && column < columns[to]);
+        let in_column = self.boxes.iter().filter(|vertex| columns[*vertex] == column);
+        in_column.chain(skipping.map(|(from, _)| from)).copied().collect()
     }
 }
 
@@ -130,6 +128,20 @@ impl<'p> ColumnLayout<'p> {
         }
         path + "h5m-4 -4l4 4l-4 4"
     }
+}
+
+/// The mean vertical center of `inputs` in the column before `column`. Without inputs, as in column 0, returns a value
+/// that sorts last.
+fn mean_input_center<'p>(
+    inputs: &[LineageBox<'p>],
+    column: usize,
+    centers: &BTreeMap<(usize, LineageBox<'p>), usize>,
+) -> usize {
+    if inputs.is_empty() {
+        return usize::MAX;
+    }
+    let sum: usize = inputs.iter().map(|from| centers[&(column - 1, *from)]).sum();
+    sum / inputs.len()
 }
 
 /// The x coordinate of a column's left edge.

@@ -65,9 +65,10 @@ impl PreparedImport {
         let content = ChunkFile::new().context(NO_SPACE)?;
         let mut import = Self { index, counts: checker.counts, warnings, content };
 
-        // Without `--from`, the start is `Timestamp::MIN`. A hole is a suspiciously long time without events. The
-        // bounds of an interval are added like events, so that a hole at either end is found.
+        // An import for an *interval* has a start. Any other import covers all times before `until`.
         let is_interval = options.from > Timestamp::MIN;
+        // A *hole* is a suspiciously long time without events, and causes a warning. The bounds of an interval are
+        // added like events, so that a hole at either end is found too.
         let mut holes = HoleFinder::new(is_interval.then(|| options.until - options.from));
         if is_interval {
             holes.add(options.from);

@@ -43,11 +43,14 @@ pub(super) struct ParentReader<'a> {
     truncated: BTreeMap<PartitionId, Offset>,
     /// The history of the parent while partitions are truncated. A failure closes it, so that it is opened again.
     history: Option<SourceHistory>,
-    /// The partitions that are not read until the node has applied more than this offset.
+    /// The partitions that are on hold, each with its visible offset at that time. A held partition is not read until
+    /// its visible offset changes.
     held: BTreeMap<PartitionId, Offset>,
-    /// A sample of the parent's visible offsets, with its time. All records below these offsets count as having arrived
-    /// by that time. The arrival time matters because a lookup that finds nothing may be repeated `wait` after it. With
-    /// one arrival time, a whole backlog shares a single `wait`.
+    /// The visible offsets that the loader is working towards, and when they were sampled.
+    ///
+    /// A lookup that finds nothing may wait for a match, for a time that counts from the record's arrival. If a record
+    /// arrived only when it was read, every buffer of a long backlog would wait anew. So all records below these
+    /// offsets count as having arrived by the time of the sample.
     backlog: Option<LogEndSample>,
 }
 
@@ -90,8 +93,11 @@ impl<'a> ParentReader<'a> {
         !has_reached(loader, &self.visible(loader, partitions))
     }
 
-    /// Releases the held partitions that have advanced. Then, if the buffer is full, holds each partition that has
-    /// buffered only records that are not visible yet, so that a stalled partition leaves the buffer to the others.
+    /// Prevents a stalled partition from occupying the buffer that all partitions share.
+    ///
+    /// The consumer can read beyond the visible offsets, and such records stay in the buffer until they are visible. So
+    /// when the buffer is full, each partition that has only such records is put on hold. Earlier holds end if their
+    /// partitions have advanced.
     fn hold_unapplied(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) {
         let visible = self.visible(loader, partitions);
         let held_before = self.held.len();
@@ -173,6 +179,7 @@ impl<'a> ParentReader<'a> {
             && began.elapsed() < TURN
         {
             let polled = self.consumer.poll(POLL_WAIT, &mut |event| match event {
+                // A poll cannot be aborted, so its events after a failure are ignored.
                 _ if loader_result.is_err() => {}
                 LogEvent::Record(parent, record) => {
                     loader_result = pass_to_loader(

@@ -1,7 +1,9 @@
 //! The steps that the coordinator (the owner of the first range) takes for erasures (`docs/internals/protocols.md`,
 //! section X, rules R3 and R5).
 //!
-//! For each step, `ErasureProgress` stores the control index of the latest erasure that has completed it:
+//! An erasure removes all data of some keys. Each erasure has a *control index*, its number in the cluster's list of
+//! changes. For each step, the stored record `ErasureProgress` has the index of the latest erasure that has completed
+//! the step:
 //!
 //! - `rebased`: every range has a snapshot from after the erasure.
 //! - `collected`: the older snapshot parts are deleted.
@@ -38,17 +40,17 @@ const PROBLEMS_MAX: usize = 20;
 
 /// Advances `rebased` and `collected`.
 pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch::Receiver<ErasureState>) {
-    while let Some(ErasureState { store, .. }) = next_as_coordinator(services, &mut states).await {
-        let mut rebased = store.rebased;
-        // Snapshots at the erasure's offsets are necessary but not sufficient: their parts may still be older, which
-        // only the manifests show.
+    while let Some(ErasureState { store: polled, .. }) = next_as_coordinator(services, &mut states).await {
+        let mut rebased = polled.rebased;
+        // A snapshot that has reached the erasure's offsets may still include files (*parts*) from before the erasure.
+        // So check each range's *manifest*, which lists its parts.
         if let Some(erasure) = last_durable(services).filter(|erasure| erasure.index > rebased) {
             rebased = rebased.max(passed_by_manifests(services, erasure.index).await.unwrap_or_default());
         }
 
         // List the parts only after checking the manifests. An owner with a new snapshot uploads no more old parts,
         // which the listing could miss.
-        let mut collected = store.collected;
+        let mut collected = polled.collected;
         if collected < rebased
             && let Some(parts) = try_list(&*services.objects, ObjectPrefix::Parts).await
         {
@@ -57,7 +59,7 @@ pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch:
             collected = passed_by_parts(parts.into_iter().map(|part| part.key).filter(|key| !is_trial(key)), rebased);
         }
 
-        if rebased > store.rebased || collected > store.collected {
+        if rebased > polled.rebased || collected > polled.collected {
             let raise = |stored: &mut ErasureProgress| {
                 stored.rebased = stored.rebased.max(rebased);
                 stored.collected = stored.collected.max(collected);
@@ -73,6 +75,7 @@ pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: wa
     while let Some(state) = next_as_coordinator(services, &mut states).await {
         steps.archived = steps.archived.max(state.store.archived);
         steps.rewritten = steps.rewritten.max(state.store.rewritten);
+        // The polled state may still demand a rewrite that this node has just completed.
         let outstanding = state.due_rewrite().filter(|due| *due > steps.rewritten);
         if let Some(due) = outstanding {
             let is_backoff_over = steps.passes.allows(due, clock::monotonic());

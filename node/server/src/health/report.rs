@@ -48,6 +48,34 @@ struct FeatureReport {
     coarse_advice: Option<&'static str>,
 }
 
+/// Computes the points of timelines, each of which summarizes one feature in one hour.
+struct HourSummarizer<'a> {
+    stored: &'a StoredProfiles,
+    /// What the profiles of each feature measure.
+    measures: BTreeMap<&'a HealthSeries, ProfileMeasure>,
+}
+
+impl HourSummarizer<'_> {
+    /// Compares `served` with the stored reference, or else with the same hour of the day before.
+    fn summarize(
+        &self,
+        hour: HealthHour,
+        series: &HealthSeries,
+        served: &FeatureProfile,
+        day_before: Option<&FeatureProfile>,
+    ) -> Option<v1::HealthHour> {
+        let measure = *self.measures.get(series)?;
+        let reference = self.stored.reference.as_ref().and_then(|profiles| profiles.of(series, measure)).or(day_before);
+        let psi = reference.and_then(|reference| stability_index(served, reference, measure));
+        Some(v1::HealthHour {
+            start_micros: hour.start().0,
+            rows: served.rows(),
+            missing_ratio: served.missing_ratio()?,
+            psi,
+        })
+    }
+}
+
 impl HealthMonitor {
     /// Reports on one view, or on all views if `view` is `None`. If `result` selects one feature of the view, the
     /// report also has its histogram and hourly timeline.
@@ -123,6 +151,8 @@ impl HealthMonitor {
             }
         }
 
+        // A node does not store the profiles of an hour if they are too large. `is_partial` tells that the store lacks
+        // such an hour, and `oversized_hour` is the last such hour of this node.
         let is_oversized = stored.is_partial || HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
         let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
         for (advice, coarse_features) in coarse {
@@ -245,48 +275,44 @@ impl HealthMonitor {
                 measures.insert(series, ProfileMeasure::of(readable.result_type(index)));
             }
         }
-
-        // Computes one point of a timeline. Without a stored reference, an hour is compared with the same hour of the
-        // day before.
-        let summarize =
-            |hour: HealthHour, series: &HealthSeries, served: &FeatureProfile, day_before: Option<&FeatureProfile>| {
-                let measure = *measures.get(series)?;
-                let reference =
-                    stored.reference.as_ref().and_then(|profiles| profiles.of(series, measure)).or(day_before);
-                let psi = reference.and_then(|reference| stability_index(served, reference, measure));
-                Some(v1::HealthHour {
-                    start_micros: hour.start().0,
-                    rows: served.rows(),
-                    missing_ratio: served.missing_ratio()?,
-                    psi,
-                })
-            };
+        let summarizer = HourSummarizer { stored: &stored, measures };
 
         let mut past = self.timeline.lock().await;
         past.0.retain(|hour, _| *hour > now.earlier(TIMELINE_HOURS));
-        let loading = async {
-            // The two latest hours are still changing, and are summarized below without the cache.
-            for hour in (2..TIMELINE_HOURS).map(|ago| now.earlier(ago)) {
-                let basis = summary_basis(&stored, hour);
-                if past.0.get(&hour).is_none_or(|(known, _)| *known != basis) {
-                    let served = self.whole_hour(&stored, hour).await?;
-                    let before = self.whole_hour(&stored, hour.earlier(24)).await?;
-                    let summaries = served.0.iter().filter_map(|(series, profile)| {
-                        Some((series.clone(), summarize(hour, series, profile, before.0.get(series))?))
-                    });
-                    past.0.insert(hour, (basis, summaries.collect()));
-                }
-            }
-            Some(())
-        };
+        let loading = self.refresh_past_hours(&mut past, now, &summarizer);
         let has_all_hours = matches!(tokio::time::timeout(STORE_TIMEOUT, loading).await, Ok(Some(())));
 
         let current = now.current().into_iter().filter_map(|hour| {
             let [served, before] = [hour, hour.earlier(24)].map(|hour| self.profile(&stored, &[hour], requested));
-            summarize(hour, requested, &served, Some(&before))
+            summarizer.summarize(hour, requested, &served, Some(&before))
         });
         let cached = past.0.values().filter_map(|(_, summaries)| summaries.get(requested).copied());
         (cached.chain(current).collect(), has_all_hours)
+    }
+
+    /// Computes the summaries that are missing or outdated in the cache. Returns `None` if an hour cannot be loaded.
+    async fn refresh_past_hours(
+        &self,
+        past: &mut PastHours,
+        now: HealthHour,
+        summarizer: &HourSummarizer<'_>,
+    ) -> Option<()> {
+        let stored = summarizer.stored;
+        // The two latest hours are still changing, and are never cached.
+        for hour in (2..TIMELINE_HOURS).map(|ago| now.earlier(ago)) {
+            let basis = summary_basis(stored, hour);
+            if past.0.get(&hour).is_some_and(|(cached_basis, _)| *cached_basis == basis) {
+                continue;
+            }
+
+            let served = self.whole_hour(stored, hour).await?;
+            let day_before = self.whole_hour(stored, hour.earlier(24)).await?;
+            let points = served.0.iter().filter_map(|(series, profile)| {
+                Some((series.clone(), summarizer.summarize(hour, series, profile, day_before.0.get(series))?))
+            });
+            past.0.insert(hour, (basis, points.collect()));
+        }
+        Some(())
     }
 
     /// Loads the profiles of an hour from the store, and merges this node's own into them.

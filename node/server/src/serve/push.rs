@@ -1,7 +1,11 @@
-//! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
-//! decoded first and rejected if it would become a dead letter for a reason other than lateness, or if its time is
-//! before 1980. `lateness` finds out afterwards whether it was late. `table` pushes a row, and `many` a batch. `stage`
-//! tells a caller whether a failed push was appended.
+//! The `Push` call: appends an event to its source's log and returns the features before and after it.
+//!
+//! 1. `check` decodes the event, and rejects it if it is invalid or dated before 1980. A late event passes.
+//! 2. `stage` appends the event, and remembers this so that a later error can tell the caller.
+//! 3. The features are read as soon as the event is applied.
+//! 4. `lateness` finds out whether the event came too late to count.
+//!
+//! `table` pushes a row of a table instead, and `many` a batch of events.
 
 mod check;
 mod many;
@@ -26,8 +30,8 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan, SourceKind};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
-use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::row::{Position, RowBatch};
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::{self, v1};
 use prost::Message as _;
 use tonic::{Code, Status};
@@ -63,6 +67,23 @@ impl DecodedEvent {
         // In reverse order, so that the first row wins if several have a join key of the same name.
         for (view, key) in self.keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
             self.named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
+        }
+    }
+
+    /// The key of the event's first row in `view`; `None` if the view has not accepted the event.
+    fn key_in(&self, view: usize) -> Option<Arc<[u8]>> {
+        self.keys.iter().find(|(key_view, _)| *key_view == view).map(|(_, key)| Arc::clone(key))
+    }
+
+    /// Whether the event names an entity to read in `view`. A joined view or a table needs all its join keys among the
+    /// event's values. Any other view must have accepted the event.
+    fn has_entity_in(&self, plan: &Plan, view: usize) -> bool {
+        match plan.reads().joined_view(view) {
+            Some(joined) => joined.keys.iter().all(|name| self.named_keys.contains_key(name)),
+            None if plan.views[view].table.is_some() => {
+                plan.views[view].keys.iter().all(|(name, _)| self.named_keys.contains_key(name))
+            }
+            None => self.key_in(view).is_some(),
         }
     }
 
@@ -168,7 +189,7 @@ async fn push_in_stages(
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     decoded.add_derived_keys(node, &plan, source, &views, at, deadline).await?;
 
-    let (before, after) = read(
+    let (before, after) = read_before_and_after(
         node,
         &plan,
         PushRead { caller, requested: &requested, service: &request.service, sent: &values_by_view },
@@ -274,9 +295,35 @@ fn read_failure_status(error: ReadError) -> Status {
     Status::new(read_status(error).code(), why)
 }
 
+/// Groups the views that have the same key. A group is read together, so that its values are consistent.
+/// `request_values` is in the order of `selections`.
+fn group_by_key(
+    plan: &Plan,
+    decoded: &DecodedEvent,
+    selections: &[ResultSelection],
+    request_values: &[TypedRequestColumns],
+) -> Vec<ViewGroup> {
+    let mut groups: Vec<ViewGroup> = Vec::new();
+    for (selection, values) in selections.iter().cloned().zip(request_values.iter().cloned()) {
+        let view = &plan.views[selection.view];
+        let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
+        let key =
+            decoded.key_in(selection.view).unwrap_or_else(|| plan.key_encoder().encode_read_key(view, named).into());
+        match groups.iter_mut().find(|group| group.keys[0] == key) {
+            Some(group) => {
+                group.selections.push(selection);
+                group.sent.push(values);
+            }
+            // The key is listed twice: for the read before the event and for the read after it.
+            None => groups.push(ViewGroup { selections: vec![selection], sent: vec![values], keys: vec![key; 2] }),
+        }
+    }
+    groups
+}
+
 /// Reads the event's entity in every requested view, at the event time and a microsecond later, from the same state.
 /// With `explode`, reads the entity of the view's first row, before and after all rows.
-async fn read(
+async fn read_before_and_after(
     node: &Arc<Node>,
     plan: &Plan,
     PushRead { caller, requested, service, sent }: PushRead<'_>,
@@ -284,35 +331,10 @@ async fn read(
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
-    let event_key =
-        |view: usize| decoded.keys.iter().find(|(key_view, _)| *key_view == view).map(|(_, key)| Arc::clone(key));
-    // Views without an entity to read are left out. A joined view or a table needs all its join keys among the event's
-    // values. Any other view must have accepted the event.
-    let has_entity = |selection: &ResultSelection| match plan.reads().joined_view(selection.view) {
-        Some(joined) => joined.keys.iter().all(|name| decoded.named_keys.contains_key(name)),
-        None if plan.views[selection.view].table.is_some() => {
-            plan.views[selection.view].keys.iter().all(|(name, _)| decoded.named_keys.contains_key(name))
-        }
-        None => event_key(selection.view).is_some(),
-    };
+    let has_entity = |selection: &ResultSelection| decoded.has_entity_in(plan, selection.view);
     let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
     let sent_in_read_order: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
-
-    // Views with the same key are read together, so that their values are consistent. A group has its key twice: for
-    // the read before the event and for the read after it.
-    let mut groups: Vec<ViewGroup> = Vec::new();
-    for (selection, sent) in read.direct.iter().cloned().zip(sent_in_read_order.iter().cloned()) {
-        let view = &plan.views[selection.view];
-        let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
-        let key = event_key(selection.view).unwrap_or_else(|| plan.key_encoder().encode_read_key(view, named).into());
-        match groups.iter_mut().find(|group| group.keys[0] == key) {
-            Some(group) => {
-                group.selections.push(selection);
-                group.sent.push(sent);
-            }
-            None => groups.push(ViewGroup { selections: vec![selection], sent: vec![sent], keys: vec![key; 2] }),
-        }
-    }
+    let groups = group_by_key(plan, decoded, &read.direct, &sent_in_read_order);
 
     // A read counts only the events before its time, so the first read excludes the event and the second includes it.
     let times = &[decoded.oldest, decoded.ts + Span::TICK].map(AsOf::At);
@@ -327,7 +349,7 @@ async fn read(
         ticket: None,
     };
     let answers = conditions.read(&read, &groups, &sent_in_read_order).await.map_err(read_failure_status)?;
-    let (selections, answers) = answers.columns();
+    let (selections, columns) = answers.columns();
     if selections.is_empty() {
         // There is nothing to read, but the event must still be visible before the reply is sent.
         if !node.reaches(token, deadline).await {
@@ -339,8 +361,8 @@ async fn read(
         ReplyLayout::new(plan, caller, ResolvedRead::of_read(plan, read, requested.clone()).of_service(service));
     layout.resolved.record_use(node, plan, caller);
     let [before, after] = [0, 1].map(|row| {
-        let answers: Vec<_> = answers.iter().map(|column| vec![column[row]]).collect();
-        let answers = AnswerColumns { selections: &selections, answers: &answers };
+        let of_row: Vec<_> = columns.iter().map(|column| vec![column[row]]).collect();
+        let answers = AnswerColumns { selections: &selections, answers: &of_row };
         // Feature health samples either row 0 (before the event) or row 1 (after it).
         if row == usize::from(node.health.settings.counts_after_push) {
             layout.resolved.sample(node, plan, answers);

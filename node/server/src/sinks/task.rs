@@ -1,8 +1,11 @@
 //! Drives the sink engine, which makes the decisions but does no I/O: ticks it, runs each of its commands as a task,
 //! and passes the results back.
 //!
-//! The engine has two inputs. The log readers pass their rows through the *gate*. `reads` collects the served reads for
-//! the sinks that log them, until `submit` hands these over.
+//! A sink exports features to another system, and is triggered by one of two inputs:
+//!
+//! - Events. The threads that read the log leave their rows in a shared buffer, the *feed*. The *gate* guards the
+//!   feed, and makes these threads pause while a sink is behind.
+//! - Served reads. These collect in `reads`, and each tick submits them to the engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -243,7 +246,7 @@ impl Driver {
     }
 }
 
-/// Describes the partitions for the engine, with their end offsets at the last sample.
+/// Describes the partitions for the engine. The end offsets come from the node's last periodic *sample* of the log.
 fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
     let sample = progress.last_log_end_sample();
     let sampled_at = match &sample {
@@ -252,9 +255,9 @@ fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTree
     };
 
     let plan = plans.latest();
-    // A derived source copies the events of a parent source and adds looked-up fields. Samples contain the parent's end
-    // for it. During the initial replay (`rebuild`) the node answers no lookups, so the derived log cannot reach that
-    // end, and its actual end is used instead.
+    // A derived source copies the events of a parent source and adds looked-up fields. So a sample reports the parent's
+    // end, which the derived log normally reaches soon. But a starting node answers no lookups until it has rebuilt its
+    // state. Until then the derived log cannot grow, and its actual end is used.
     let cannot_grow =
         |partition: PartitionId| plan.sources.is_derived(partition.source()) && !progress.rebuild.has_ended();
     let describe = |partition| SourcePartition {

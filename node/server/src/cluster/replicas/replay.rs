@@ -55,6 +55,7 @@ impl ReplicaContext {
     ) -> Result<bool, RestoreError> {
         let partitions = self.ingest.progress.running_partitions();
         let starts = partitions.iter().map(|partition| (*partition, self.ingest.progress.start_offset(*partition)));
+        // The replay tracks its own progress, so that a partition that halts in the replay does not halt for the node.
         let progress = Arc::new(IngestProgress::new(starts));
         let stop_guard = CancelOnDrop::default();
         let replay_context = IngestContext {
@@ -72,7 +73,7 @@ impl ReplicaContext {
         // With no offsets to wait for, the shards report their positions immediately.
         let positions = self.router.positions(ranges, &OffsetVector::default()).await;
         // Fires if a partition of this replay halts, which is reported as an error at the end.
-        let stopped = progress.rebuild.stopped.notified();
+        let partition_halted = progress.rebuild.stopped.notified();
         let read = move || {
             // This worker receives no commands: changes in the meantime are handled when the ranges are attached.
             let (_command_sender, commands) = sync_channel(0);
@@ -91,13 +92,14 @@ impl ReplicaContext {
         let target = || progress.reachable(self.ingest.visible.offsets());
         let has_ended = tokio::select! {
             () = self.follow(ranges, REPLAY_LAG_MAX, target) => true,
-            () = stopped => true,
+            () = partition_halted => true,
             _ = interrupt => false,
             ended = &mut reading => {
                 return Err(failed(ended.err().unwrap_or_else(|| io::Error::other("the reading thread has ended"))));
             }
         };
 
+        // Dropping the guard tells the worker to stop.
         drop(stop_guard);
         reading.await.map_err(failed)?;
         match progress.any_halted() {

@@ -9,6 +9,7 @@ use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourceKind};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
@@ -83,26 +84,16 @@ async fn push_in_stages(
     // count of late records, before the append and after the events are applied.
     let before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let appended_at = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
-    // The offsets that a state must have reached to include all events.
-    let mut token = OffsetVector::default();
-    for at in &appended_at {
-        let next = token.0.entry(at.partition).or_default();
-        *next = (at.offset + 1).max(*next);
-    }
-
-    let is_visible = node.reaches(&token, deadline).await;
-    for partition in token.0.keys() {
-        require_running(node, *partition)?;
-    }
-    if !is_visible {
-        return Err(read_failure_status(ReadError::Behind));
-    }
+    let token = offsets_after(&appended_at);
+    wait_until_applied(node, &token, deadline).await?;
     let after = lateness::positions(node, &token, deadline).await;
 
     let history = node.plans.history();
     let appended = events.iter().zip(appended_at).map(|(&ValidEvent { oldest, newest, logged, .. }, at)| {
         let plan_at_event = history.plan_at(at.partition, at.offset);
-        let by_import = PushLateness::of_import(plan_at_event, at, oldest, /* is_admitted */ logged.is_none());
+        // An event may also fail to count because imported files cover its time.
+        let bypasses_lateness = logged.is_none();
+        let by_import = PushLateness::of_import(plan_at_event, at, oldest, bypasses_lateness);
         AppendedEvent { at, oldest, newest, logged, by_import }
     });
     let source_plan = &plan.sources[source];
@@ -115,6 +106,25 @@ async fn push_in_stages(
     }
 
     Ok(v1::PushManyResponse { appended: events.len() as u32, token: Some(encode::token(&token)), ..reply })
+}
+
+/// The offsets that a state must have reached to include the records at all these positions.
+fn offsets_after(positions: &[Position]) -> OffsetVector {
+    let mut offsets = OffsetVector::default();
+    for at in positions {
+        let next = offsets.0.entry(at.partition).or_default();
+        *next = (at.offset + 1).max(*next);
+    }
+    offsets
+}
+
+/// Waits until the node's state has reached `token`. A halted partition is reported in preference to a timeout.
+async fn wait_until_applied(node: &Node, token: &OffsetVector, deadline: Instant) -> Result<(), Status> {
+    let is_visible = node.reaches(token, deadline).await;
+    for partition in token.0.keys() {
+        require_running(node, *partition)?;
+    }
+    if is_visible { Ok(()) } else { Err(read_failure_status(ReadError::Behind)) }
 }
 
 async fn check(

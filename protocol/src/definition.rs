@@ -108,8 +108,10 @@ pub fn compile_backfill(
     backfill_target(request, served, index, || compiler.compile(&request.definitions, file))
 }
 
-/// The plan after a backfill: the compiled definitions, plus what the request adds to the `past` of each source. The
-/// past records which events were imported from files, and which were deleted before the cluster could read them.
+/// The plan after a *backfill*, which builds state from past events while the `served` plan stays in force.
+///
+/// Besides the compiled definitions, the plan records in each source's `past` what the backfill can read: which events
+/// were imported from files, and which were deleted before the cluster could read them.
 fn backfill_target(
     request: &BackfillRequest,
     served: &Plan,
@@ -144,8 +146,10 @@ fn backfill_target(
         plan.coverage.push(CoverageStart { since: index, source: id, newest_missing });
     }
 
-    // Derived sources take over the imports of their parents. A fill recomputes their lookups for past events.
+    // A derived source has the events of its parent source, extended by looked-up values, and so shares the parent's
+    // imports.
     plan.inherit_pasts();
+    // If the backfill must compute these values for past events (a *fill*), record which fill has them.
     for source in FillPlan::all(served, &plan, request).into_keys() {
         plan.sources[source].past.derived.fill = Some(index);
     }

@@ -68,9 +68,9 @@ pub enum SeamPass {
 /// 10:00, with an allowed gap from 08:00 to 09:00, and the proposal is for 07:00 to 12:00:
 ///
 /// ```text
-/// 08:00 compared_from .. 09:00 gaps_end        compared, because the earlier files lacked events
-/// 09:00 gaps_end      .. 10:00 replaces_from   skipped, because the earlier files have these events
-/// 10:00 replaces_from .. 12:00 until           compared, because the topic supplies these events now
+/// 08:00 compared_from .. 09:00 gaps_end      compared, because the earlier files lacked events
+/// 09:00 gaps_end      .. 10:00 imports_end   skipped, because the earlier files have these events
+/// 10:00 imports_end   .. 12:00 until         compared, because the topic supplies these events now
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub struct ImportSeam {
@@ -79,8 +79,8 @@ pub struct ImportSeam {
     is_first: bool,
     /// The end of the earlier imports that remain, or `Timestamp::MIN` if none does. Topic events are currently in use
     /// from this time on.
-    replaces_from: Timestamp,
-    /// The start of the compared interval, which ends at `until`. Usually equal to `replaces_from`, but earlier if the
+    imports_end: Timestamp,
+    /// The start of the compared interval, which ends at `until`. Usually equal to `imports_end`, but earlier if the
     /// import overlaps gaps that earlier imports left.
     compared_from: Timestamp,
     /// The end of the last such gap, or `Timestamp::MIN` if there is none.
@@ -101,7 +101,7 @@ impl ImportSeam {
     #[must_use]
     pub fn new(proposal: ImportProposal, earlier: Option<&ImportedPast>, newest_missing: Timestamp) -> Self {
         let remaining_imports = if proposal.replaces_all() { None } else { earlier };
-        let replaces_from = remaining_imports.map_or(Timestamp::MIN, ImportedPast::until);
+        let imports_end = remaining_imports.map_or(Timestamp::MIN, ImportedPast::until);
         let gaps = remaining_imports
             .into_iter()
             .flat_map(ImportedPast::intervals)
@@ -111,8 +111,8 @@ impl ImportSeam {
         Self {
             proposal,
             is_first: earlier.is_none(),
-            replaces_from,
-            compared_from: gaps.first().map_or(replaces_from, |gap| gap.start.max(proposal.from)),
+            imports_end,
+            compared_from: gaps.first().map_or(imports_end, |gap| gap.start.max(proposal.from)),
             gaps_end: gaps.last().map_or(Timestamp::MIN, |gap| gap.end),
             newest_missing,
             replaces_events: false,
@@ -138,7 +138,7 @@ impl ImportSeam {
     /// lateness limit cannot end the scan, because a replayed dead letter is accepted at any age.
     pub fn observe(&mut self, pass: SeamPass, time: Timestamp) -> ControlFlow<()> {
         let ImportProposal { until, oldest_in_files, newest_in_files, .. } = self.proposal;
-        let is_already_replaced = (self.gaps_end..self.replaces_from).contains(&time);
+        let is_already_replaced = (self.gaps_end..self.imports_end).contains(&time);
         if (self.compared_from..until).contains(&time) && !is_already_replaced {
             self.replaces_events = true;
             if time < oldest_in_files {
@@ -182,10 +182,7 @@ impl ImportSeam {
     #[must_use]
     pub fn only_adds(&self) -> bool {
         let ImportProposal { from, .. } = self.proposal;
-        !self.proposal.replaces_all()
-            && from == self.replaces_from
-            && !self.replaces_events
-            && self.newest_missing < from
+        !self.proposal.replaces_all() && from == self.imports_end && !self.replaces_events && self.newest_missing < from
     }
 
     /// The time before which the source's events are missing after this import, or `Timestamp::MIN` if none are. Only a
@@ -213,12 +210,12 @@ impl ImportSeam {
     /// The error message if the import would leave a gap. The message names the gap and how to close it.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
-        let Self { newest_missing, replaces_from, compared_from, .. } = *self;
+        let Self { newest_missing, imports_end, compared_from, .. } = *self;
         let ImportProposal { until, oldest_in_files: oldest, newest_in_files: newest, .. } = self.proposal;
         let advice = "or add --allow-gap";
 
         // The topic would take over at `until`, but no longer has all events from then on.
-        if replaces_from < until && until <= newest_missing {
+        if imports_end < until && until <= newest_missing {
             return Some(format!(
                 "events from {until} to {newest_missing} may be missing, because the topic has deleted them; export files that reach further, and set --until after {newest_missing}, {advice}"
             ));

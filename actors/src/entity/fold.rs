@@ -40,6 +40,7 @@ struct TileCompaction {
     /// The word offset of the first tile.
     tiles_at: usize,
     tile_words: usize,
+    /// Whether the heap has cached data for reads, which must be told of each tile that moves.
     has_cache: bool,
 }
 
@@ -132,6 +133,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
     #[inline]
     fn fold_old_tiles(&mut self, bounds: &LadderBounds, level: usize, level_end: usize, progress: &mut TileCompaction) {
         let shape = self.shape;
+        // Tiles have heap entries for collections, such as sketches, and for the individual rows that exact windows
+        // need.
         let has_heap = !shape.collection_specs.is_empty() || shape.exact;
         // The heap has one entry per tile. The unused entries of earlier levels are already removed, so the entry of
         // the next tile directly follows those of the written tiles.

@@ -5,11 +5,11 @@
 pub struct FeedStatistics {
     /// Frames sent that cover at least one offset.
     pub frames: u64,
-    /// Replays opened.
+    /// Times the log was opened again for a subscriber whose next rows were not in memory.
     pub replays: u64,
     /// Subscriptions that fell out of the ring buffer of recent rows, because they acknowledged too slowly.
     pub fell_behind: u64,
-    /// Times the live decoder was rewound.
+    /// Times the log reader had to go back and decode recent records again, as after a change of the definitions.
     pub rereads: u64,
     pub subscriptions_expired: u64,
     pub subscriptions_refused: u64,
@@ -23,7 +23,8 @@ pub struct FeedStatistics {
     pub stale_generation_frames: u64,
     /// Frames decoded under definitions that do not apply at their offsets.
     pub other_index_frames: u64,
-    /// Times a leading group of ranges began to wait for a lagging one.
+    /// Times a leading *group* began to wait for a lagging one, so that the two can merge. A group consists of a node's
+    /// key ranges that are at the same offset.
     pub join_waits: u64,
     /// Groups merged.
     pub joins: u64,

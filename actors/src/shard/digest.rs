@@ -93,16 +93,18 @@ impl Shard {
 
     /// Visits the canonical pages of one view of one range, in order of (key hash, key, ladder).
     pub fn visit(&mut self, view: ViewId, range: RangeId, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
-        let Some(at) = self.ranges.find_range(range) else { return };
-        let state = &self.ranges[at];
-        let Some(index) = state.layout.view(view) else { return };
-        let mut ids = state.ids_by_key(state.layout.views[index].ids, self.frontiers.positions(state.frontier));
+        let Some(range_index) = self.ranges.find_range(range) else { return };
+        let state = &self.ranges[range_index];
+        let Some(view_index) = state.layout.view(view) else { return };
+        // How far the range has applied each partition decides which ids are still retained.
+        let positions = self.frontiers.positions(state.frontier);
+        let mut ids = state.ids_by_key(state.layout.views[view_index].ids, positions);
         let visit_ids = |hash: KeyHash, bytes: &[u8], visitor: &mut dyn FnMut(&PageBytes<'_>)| {
             visitor(&PageBytes { view, hash, key: &[], ladder: IDS, bytes });
         };
 
         // Merge the pseudo-pages of event ids into the pages, by key hash.
-        self.visit_at(at, index, &mut |page| {
+        self.visit_at(range_index, view_index, &mut |page| {
             while let Some(first) = ids.first_entry().filter(|first| *first.key() <= page.hash) {
                 let (hash, bytes) = first.remove_entry();
                 visit_ids(hash, &bytes, visitor);

@@ -48,7 +48,7 @@ pub(super) struct KafkaConsumer {
     /// The partitions that the client fetches.
     assigned: BTreeSet<PartitionId>,
     paused: bool,
-    /// The expected topic ids.
+    /// The expected id of each source's topic. A topic is missing if its id is unknown.
     identities: BTreeMap<SourceId, TopicId>,
     polled_at: Instant,
 }
@@ -249,20 +249,9 @@ impl PollHandler for PollState<'_, '_> {
         let Some(fetch) = self.fetches.get_mut(&partition).filter(|fetch| fetch.is_fetching()) else { return };
 
         match found {
-            // A record that was delivered before is only compared with its earlier fingerprint.
             Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
-                // Without a topic id, only the timestamp reveals a topic that was re-created and refilled with the same
-                // records. Such a topic therefore uses the older fingerprint of format level 3, which always covers the
-                // timestamp.
-                let level = if self.identities.contains_key(&partition.source()) {
-                    FormatLevel::NEWEST
-                } else {
-                    FormatLevel::THREE
-                };
-                let Some(fingerprint) = record(&message).fingerprint(level) else { return };
-                if let Err(change) = fetch.cursor.check_repeated(fingerprint) {
-                    fetch.on_change(change);
-                }
+                let has_topic_id = self.identities.contains_key(&partition.source());
+                check_redelivered(fetch, &message, has_topic_id);
             }
             Ok(message) => {
                 fetch.cursor.advance_to(message.offset as Offset + 1);
@@ -285,6 +274,17 @@ impl PollHandler for PollState<'_, '_> {
             }
             Err(NoMessage::Error(code, reason)) => fetch.on_error(code, &reason.to_string_lossy()),
         }
+    }
+}
+
+/// Compares a record that was delivered before with its earlier fingerprint, and tells the fetch if the two differ.
+fn check_redelivered(fetch: &mut PartitionFetch, message: &KafkaMessage<'_>, has_topic_id: bool) {
+    // Without a topic id, only the timestamp reveals a topic that was re-created and refilled with the same records.
+    // Such a topic therefore uses the older fingerprint of format level 3, which always covers the timestamp.
+    let level = if has_topic_id { FormatLevel::NEWEST } else { FormatLevel::THREE };
+    let Some(fingerprint) = record(message).fingerprint(level) else { return };
+    if let Err(change) = fetch.cursor.check_repeated(fingerprint) {
+        fetch.on_change(change);
     }
 }
 

@@ -31,8 +31,8 @@ pub const ANSWERS: [(&str, &str); 11] = [
     ("delete", "unknown"),
 ];
 
-/// The minimum interval between marks, which are saved copies of the totals. Recent usage is measured since the
-/// second-to-last mark.
+/// The minimum interval between *marks*, which are saved copies of the totals. The last mark may be only a moment old,
+/// so recent usage is measured since the one before.
 pub const MARK_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,7 +185,7 @@ impl StoreMeter {
 
         self.outcomes[answer].fetch_add(1, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
-        // Called only for its effect: a new mark is set if one is due.
+        // Marks must advance even while nobody asks for the usage. The returned mark is not needed.
         self.marked(self.total());
     }
 

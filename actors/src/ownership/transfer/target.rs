@@ -41,6 +41,7 @@ impl TransferTarget {
         self.epoch
     }
 
+    /// Records a message from the source, which `report` then answers.
     pub fn contacted_at(&mut self, now: MonotonicTime) {
         self.contacted_at = now;
         self.is_report_due = true;
@@ -57,7 +58,8 @@ impl TransferTarget {
         now - self.since >= MOVE_CATCH_UP_MAX
     }
 
-    /// Replies to the last message of the source, once the offsets of the local replica are known.
+    /// Replies to the last message of the source, if `applied` has the offsets of the local replica. The reply consumes
+    /// the offsets, so the next one waits for fresh ones.
     pub fn report(&mut self, applied: &mut Option<OffsetVector>, out: &mut Vec<OwnershipEffect>) {
         if self.is_report_due
             && let Some(v) = applied.take()

@@ -1,14 +1,16 @@
-//! Merges the rows of a dated table's files with those of its table log, by key and then by time, and collects the
-//! records that must be appended to the log.
+//! Finds the records that bring the log of a dated table up to date with its files.
 //!
-//! A *dated* table takes the time of each row from a column. The *table log* is the loader's copy of the source in the
-//! object store, from which all nodes build the table. The *scope* has the times and files that this load compares. A
-//! row's `origin` is the index of its file (its *place*), or `OF_LOG`. `RowEffect::Nothing` marks a rejected record,
-//! which leaves its row unchanged.
+//! A *dated* table takes the time of each row from a column. A *version* is the row of one key at one time. Nodes build
+//! the table from its *table log*, an append-only copy of the files' rows in the object store.
 //!
-//! A *version* is the row of one key at one time. A version in the log that no file has is an *orphan*, which either
-//! stays as a stale row or is *withdrawn*. The log is append-only, so a withdrawal appends the key's previous row, or a
-//! deletion, at the same time. For example, for one key:
+//! The merge receives the rows of both the log and the files, sorted by key and then by time. For each version:
+//!
+//! - If several rows of the files have it, they are a *tie*, of which one wins.
+//! - If the log lacks the winner, the winner is appended.
+//! - If only the log has it, it is an *orphan*, which either stays or is *withdrawn*. A withdrawal appends the key's
+//!   previous row, or a deletion, with the orphan's time.
+//!
+//! For example, for one key:
 //!
 //! ```text
 //! time     log   files                     appended
@@ -17,11 +19,8 @@
 //! Friday         C                         C
 //! ```
 //!
-//! Rows of the same key and time are a *tie*, of which one wins. A load *compares* the changed files with the log, or
-//! all files if `scope.is_whole`. The load may *read* further files, only so that their rows take part in ties.
-//!
-//! The *ledger* is the loader's stored list of the files that it has seen. The merge updates the number of versions
-//! that each file in the ledger contributes to the table.
+//! A load usually *compares* only the changed files with the log. The load may *read* further files, only so that their
+//! rows take part in ties.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,10 +42,12 @@ pub(super) struct VersionMerge<'a, S> {
     plan: &'a Plan,
     table: Option<&'a ViewPlan>,
     source: &'a SourcePlan,
+    /// The times and files that this load compares. With `is_whole`, all files are compared.
     scope: &'a LoadScope,
     files: &'a [SurveyedFile],
-    /// The index of each file in `files`.
+    /// The *place* of each file, which is its index in `files`. The `origin` of a file's row is such a place.
     places: BTreeMap<PathHash, u32>,
+    /// The stored list of the files that loads have seen. The merge updates how many versions each file contributes.
     ledger: &'a mut TableLedger,
     /// Whether the format level allows file names and withdrawals in the table log.
     has_ledger: bool,
@@ -85,6 +86,18 @@ pub(super) struct KeyTimeline {
     ahead: usize,
     /// A file that adds such a version, for the error message.
     adds_ahead: Option<u32>,
+}
+
+impl KeyTimeline {
+    /// Counts a version that is dated in the future.
+    fn count_ahead(&mut self, slot: &VersionSlot) {
+        self.ahead += 1;
+        if slot.logged.is_none()
+            && let Some(added) = &slot.best
+        {
+            self.adds_ahead = Some(added.origin);
+        }
+    }
 }
 
 /// The records of one key and time.
@@ -135,7 +148,8 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
         if self.has_ledger {
             row.record.add_header(RecordHeaders::FILE, file.name.as_str());
         }
-        if row.effect == RowEffect::Nothing {
+        let is_rejected = row.effect == RowEffect::Nothing;
+        if is_rejected {
             slot.rejecting.insert(row.origin);
             // Append the rejected row, so that it becomes a dead letter, unless its file is only read to resolve ties.
             return if self.scope.compares(file) { self.push(&row.record) } else { Ok(()) };
@@ -176,7 +190,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
     ) -> Self {
         let source = loader.source_plan();
         let table = loader.plan.view(&source.name);
-        let row = table.and_then(|view| view.table.as_ref());
+        let row_layout = table.and_then(|view| view.table.as_ref());
         let found = VersionChanges {
             changes,
             report: LoadReport { time: now, ..LoadReport::default() },
@@ -188,8 +202,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         };
         let places = files.iter().map(SurveyedFile::id).zip(0..).collect();
         let has_ledger = loader.has_ledger();
-        let ahead_max = match row {
-            Some(row) if has_ledger => row.versions_ahead_max(),
+        let ahead_max = match row_layout {
+            Some(row_layout) if has_ledger => row_layout.versions_ahead_max(),
             _ => usize::MAX,
         };
         Self { plan: &loader.plan, table, source, scope, files, places, ledger, has_ledger, ahead_max, found }
@@ -202,13 +216,9 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         }
 
         self.ledger.versions.newest = self.ledger.versions.newest.max(Some(slot.time));
-        if slot.time > self.found.report.time {
-            timeline.ahead += 1;
-            if slot.logged.is_none()
-                && let Some(added) = &slot.best
-            {
-                timeline.adds_ahead = Some(added.origin);
-            }
+        let now = self.found.report.time;
+        if slot.time > now {
+            timeline.count_ahead(&slot);
         }
 
         // A withdrawal is not a version, so the slot counts as absent from the log from now on.
@@ -252,15 +262,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         let VersionSlot { logged, mut best, rejecting, .. } = slot;
         if let Some(logged) = &logged {
             self.found.stored += 1;
-            // The winner is counted below, so take the logged version out of its file's count. Some counts have
-            // restarted at zero, and do not include the version: all in a whole comparison, and those of the files that
-            // are `recounted` after an erasure.
-            let is_count_reset =
-                self.scope.is_whole || file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file));
-            if !is_count_reset {
-                let count = self.versions_of(logged);
-                *count = count.saturating_sub(1);
-            }
+            // Whichever row the table has afterwards is counted again below.
+            self.uncount(logged);
             // The logged row represents its file in the tie if this load has not read that file.
             if let Some(origin) = self.place_of(logged).filter(|place| !self.files[*place as usize].is_read()) {
                 self.found.ties.challenge(&mut best, SpooledRecord { origin, ..logged.clone() });
@@ -280,6 +283,19 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             *self.versions_of(row) += 1;
         }
         Ok(row)
+    }
+
+    /// Takes a logged version out of its file's count in the ledger.
+    ///
+    /// A count that this load has restarted at zero does not include the version. A whole comparison restarts all
+    /// counts, and an erasure those of the `recounted` files.
+    fn uncount(&mut self, logged: &SpooledRecord) {
+        let is_count_reset =
+            self.scope.is_whole || file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file));
+        if !is_count_reset {
+            let count = self.versions_of(logged);
+            *count = count.saturating_sub(1);
+        }
     }
 
     /// Appends `row`, unless the log already has the same row from the same file.

@@ -59,6 +59,7 @@ fn ends(services: &NodeServices, erasure: &Erasure) -> impl Iterator<Item = (Par
     all.filter(|(partition, end)| services.progress.start_offset(*partition) < *end)
 }
 
+/// Fails unless the event history has all records before the erasure.
 async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) -> Result<(), ClassifiedError> {
     let coverage: HistoryCoverage =
         get_stored(&*services.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
@@ -99,21 +100,26 @@ async fn chain_end(
     Ok(Some(chain.end().next))
 }
 
+/// Whether the rewrite must wait until `sink` has delivered the records before `erasure`.
+fn must_wait_for(plan: &Plan, sink: &SinkPlan, erasure: &Erasure) -> bool {
+    // Sinks that are triggered by reads, or were added after the erasure, have no earlier records to deliver.
+    let has_earlier_records = sink.follows_log() && sink.since < erasure.index;
+    // Some sources are stored as *segments* in the object store, which the rewrite changes. The sink may still need the
+    // erased records there for other entities.
+    let reads_segments = || plan.sources.has_segments(sink.source);
+    let may_send_erased_key =
+        || plan.erasure_rules().sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name));
+    has_earlier_records && (reads_segments() || may_send_erased_key())
+}
+
+/// Fails if the stored positions show that a sink has yet to deliver records before the erasure.
 async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) -> Result<(), ClassifiedError> {
     let mut stored = SinkPositions::default();
     for listed in list(&*services.objects, ObjectPrefix::SinkPositions).await? {
         stored.merge(get_stored(&*services.objects, &listed.key).await?.unwrap_or_default());
     }
 
-    // Sinks that are triggered by reads, or were added after the erasure, have no earlier records to deliver.
-    let has_earlier_records = |sink: &SinkPlan| sink.follows_log() && sink.since < erasure.index;
-    // A sink matters if it may still send an erased key. A sink also matters if its source is stored as segments in the
-    // object store, because it may still need the erased records there for other entities.
-    let is_concerned = |sink: &SinkPlan| {
-        plan.sources.has_segments(sink.source)
-            || plan.erasure_rules().sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
-    };
-    for sink in plan.sinks.iter().filter(|sink| has_earlier_records(sink) && is_concerned(sink)) {
+    for sink in plan.sinks.iter().filter(|sink| must_wait_for(plan, sink, erasure)) {
         let positions = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
         // The offset up to which the sink has delivered a partition's records for one key range.
         let delivered = |range, partition| {

@@ -163,8 +163,8 @@ impl Actor for PartitionReader {
             thread.get_or_init(std::thread::current);
             running_readers.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                // No record may be read until the log has answered and its topic ids are checked. The node's initial
-                // replay (`rebuild`) counts as begun from then on.
+                // A starting node first connects to the log and checks its topic ids, and then marks its `rebuild` as
+                // begun. No record may be read before that.
                 if !context.progress.rebuild.has_begun() {
                     context.runtime.block_on(unless_stopped(&context, || context.progress.rebuild.begun()));
                     // The queues may have overflowed during the wait, so start with empty ones. `begin` reads the
@@ -205,8 +205,8 @@ async fn unless_stopped<F: Future>(context: &IngestContext, wait: impl Fn() -> F
     None
 }
 
-/// Waits until every range is restored; `None` if the node stops first. Halts partitions whose required records were
-/// deleted by retention.
+/// Waits until every range is restored, and returns the shards to feed and the positions of their ranges. Returns
+/// `None` if the node stops first.
 async fn begin(
     context: &IngestContext,
     router: &ReadRouter,
@@ -217,7 +217,12 @@ async fn begin(
     let shards = router.handles();
     let fed_ranges = replicas.fed();
     let positions = router.positions(&fed_ranges, &OffsetVector::default()).await;
+    halt_expired(context, partitions, &positions).await;
+    Some((shards, positions))
+}
 
+/// Halts the partitions whose next records were already deleted by the log's retention.
+async fn halt_expired(context: &IngestContext, partitions: &[PartitionId], positions: &RangePositions) {
     // Each partition must be read from the lowest offset that any range needs.
     let lowest = |partition: &PartitionId| {
         let next = |at: &PartitionPositions| {
@@ -234,7 +239,6 @@ async fn begin(
             context.progress.halt(partition, &error.to_string());
         }
     }
-    Some((shards, positions))
 }
 
 fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(PartitionId, LogError)> {

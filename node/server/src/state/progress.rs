@@ -62,7 +62,8 @@ struct PartitionProgress {
     /// The partition's index in `order`.
     discovery_index: usize,
     log_end: AtomicU64,
-    /// The end of the log including open transactions. The value is one check old, which hides short transactions.
+    /// The end of the log including open transactions. A periodic check stores the end that it found the time before,
+    /// so a transaction shows only if it has stayed open between two checks.
     uncommitted_end: AtomicU64,
     /// Whether another node reads the partition and sends its rows to this one.
     is_fed_remotely: AtomicBool,

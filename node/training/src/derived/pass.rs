@@ -1,11 +1,17 @@
 //! One pass over the events of a derived source, which computes and stores their lookups.
 //!
-//! Records that need lookups are collected until a batch fills its share of the memory. A callback then answers the
-//! batch, and the values are stored by partition and offset. For a training set, all values are computed. For a fill
-//! (the first stage of a cluster's backfill), recorded values are reused where they are still valid.
+//! A *derived source* extends the events of its parent source with values that are looked up in views. The pass
+//! collects the records that need lookups in a batch. When the batch is full, a callback computes the values, which are
+//! then stored by partition and offset.
 //!
-//! A derived source extends the events of its parent with looked-up values. An erasure removes all records of a key,
-//! including those in which the key only appears through a lookup. An erased record is stored with an empty value.
+//! The pass has two uses:
+//!
+//! - For a training set, all values are computed.
+//! - For a *fill*, the first stage of a cluster's backfill, recorded values are reused where they are still valid.
+//!
+//! A fill must also respect *erasures*, which remove all records of a key. The key may appear only in a looked-up
+//! value, so some records turn out to be erased only after their lookups. An erased record is stored with an empty
+//! value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,6 +91,8 @@ impl UndecidedEvent {
 }
 
 impl BatchRecord {
+    /// Whether the record was already found to be erased when it was decoded, or has an erased key in its new
+    /// `lookups`.
     fn is_erased(&self, decoder: &mut RecordDecoder, lookups: &RecordLookups) -> bool {
         if self.events == 0 {
             return true;
@@ -165,6 +173,13 @@ impl<'a> LookupPass<'a> {
         self.decoders.get(&partition).map_or_else(|| (self.first_offset)(partition), |decoder| decoder.position().next)
     }
 
+    /// Whether this is a fill, and ends before the record. A fill reads the log only up to the backfill's offsets, but
+    /// imports to their end.
+    fn is_beyond_fill(&self, partition: PartitionId, offset: Offset) -> bool {
+        let end = || self.filled.index.ends.get(&partition.number()).copied().unwrap_or(0);
+        self.fill.is_some() && !partition.is_import() && offset >= end()
+    }
+
     /// Adds a record to the batch, unless it already has all its values. `decode` must decode the record, and pass each
     /// of its events to the callback.
     fn add(
@@ -173,9 +188,7 @@ impl<'a> LookupPass<'a> {
         offset: Offset,
         decode: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        // A fill reads the log only up to the backfill's offsets. Imports are read to their end.
-        let end = || self.filled.index.ends.get(&partition.number()).copied().unwrap_or(0);
-        if self.fill.is_some() && !partition.is_import() && offset >= end() {
+        if self.is_beyond_fill(partition, offset) {
             return Ok(());
         }
 
@@ -205,19 +218,11 @@ impl<'a> LookupPass<'a> {
         let has_erased_values = self.fill.is_some() && decoder.erased().is_some() && decoder.has_filled_lookups();
         let events = &mut self.events[first_event..];
         if let Some(fill) = self.fill {
-            // Reuse the known values that are still valid. An event that gets all its values in this way is complete.
-            let recorded = decoder.take_lookups();
-            // Newly imported rows reuse no values: the same rows may have been imported before, among other events.
-            let imported_times = if partition.is_import() { fill.imported.as_ref() } else { None };
-            for (row, event) in events.iter_mut().enumerate() {
-                let is_newly_imported = imported_times.is_some_and(|times| times.contains(&event.time()));
-                if !is_newly_imported {
-                    event.recall(recorded.of_row(row), fill);
-                }
-            }
+            reuse_recorded(fill, partition, &decoder.take_lookups(), events);
         }
 
         if events.iter().all(EventLookups::is_complete) && !has_erased_values {
+            // The record needs no work, and stays out of the batch.
             self.events.truncate(first_event);
         } else {
             self.bytes += size_of::<BatchRecord>() + events.iter().map(EventLookups::bytes).sum::<usize>();
@@ -250,6 +255,19 @@ impl<'a> LookupPass<'a> {
         }
         self.bytes = 0;
         Ok(())
+    }
+}
+
+/// Hands the events of one record those `recorded` values that are still valid. An event that gets all its values in
+/// this way is complete.
+fn reuse_recorded(fill: &FillPlan, partition: PartitionId, recorded: &RecordLookups, events: &mut [EventLookups]) {
+    // Newly imported rows reuse no values: the same rows may have been imported before, among other events.
+    let imported_times = if partition.is_import() { fill.imported.as_ref() } else { None };
+    for (row, event) in events.iter_mut().enumerate() {
+        let is_newly_imported = imported_times.is_some_and(|times| times.contains(&event.time()));
+        if !is_newly_imported {
+            event.recall(recorded.of_row(row), fill);
+        }
     }
 }
 

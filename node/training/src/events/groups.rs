@@ -54,12 +54,12 @@ enum GroupFiles {
 }
 
 /// Lists the files that can affect the queries, in processing order. A group of history or import files ends after
-/// about `records` records.
+/// about `group_size` records.
 pub(crate) fn list(
     plan: &Plan,
     inputs: &[EventInput],
     scope: &QueryScope,
-    records: u64,
+    group_size: u64,
 ) -> anyhow::Result<Vec<FileGroup>> {
     // The history of a table that is given as files is not read.
     let replaced = replaced_tables(plan, inputs);
@@ -71,44 +71,59 @@ pub(crate) fn list(
             continue;
         };
 
-        let (store, runtime) = reader.store();
-        for (id, source) in plan.sources.with_ids() {
-            let Some(from) = earliest_needed(plan, scope, id) else { continue };
-            let needs_events = from < Timestamp::MAX;
-            if replaced.contains(&id) {
-                continue;
-            }
-
-            let history = reader.catalog(plan, &source.name)?;
-            if needs_events && history.partitions().len() == 0 {
-                bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
-            }
-
-            // Earlier events still matter for deduplication, as long as their ids are retained.
-            let ids_from = from - source.id_retention();
-            if let Some(import) = runtime.block_on(open_import_from(&**store, source, ids_from))? {
-                let all = &import.index.files;
-                // Skip the files whose events all precede `ids_from`.
-                let (skipped_files, _) = import.index.split_at(ids_from);
-                let first = skipped_files.len();
-                for files in runs(first..all.len(), records, |at| all[at].first_row) {
-                    add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
-                }
-            }
-
-            if !needs_events {
-                for partition in partition_ids(id, &history)? {
-                    add(GroupFiles::Unread(partition));
-                }
-                continue;
-            }
-            let needed = |partition| NeededRecords { from, from_offset: None, end: scope.visible_end(plan, partition) };
-            for files in runtime.block_on(history_groups(plan, id, &history, needed, records))? {
-                add(files);
+        for id in plan.sources.ids() {
+            if let Some(from) = earliest_needed(plan, scope, id)
+                && !replaced.contains(&id)
+            {
+                list_source(plan, reader, scope, id, from, group_size, &mut add)?;
             }
         }
     }
     Ok(groups)
+}
+
+/// Passes the groups of one source to `add`: first those of its import, and then those of its history. `from` is the
+/// result of `earliest_needed`.
+fn list_source(
+    plan: &Plan,
+    reader: &HistoryReader,
+    scope: &QueryScope,
+    id: SourceId,
+    from: Timestamp,
+    group_size: u64,
+    mut add: impl FnMut(GroupFiles),
+) -> anyhow::Result<()> {
+    let source = &plan.sources[id];
+    let (store, runtime) = reader.store();
+    let needs_events = from < Timestamp::MAX;
+    let history = reader.catalog(plan, &source.name)?;
+    if needs_events && history.partitions().len() == 0 {
+        bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
+    }
+
+    // Earlier events still matter for deduplication, as long as their ids are retained.
+    let ids_from = from - source.id_retention();
+    if let Some(import) = runtime.block_on(open_import_from(&**store, source, ids_from))? {
+        let all = &import.index.files;
+        // Skip the files whose events all precede `ids_from`.
+        let (skipped_files, _) = import.index.split_at(ids_from);
+        let first = skipped_files.len();
+        for files in runs(first..all.len(), group_size, |at| all[at].first_row) {
+            add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
+        }
+    }
+
+    if needs_events {
+        let needed = |partition| NeededRecords { from, from_offset: None, end: scope.visible_end(plan, partition) };
+        for files in runtime.block_on(history_groups(plan, id, &history, needed, group_size))? {
+            add(files);
+        }
+    } else {
+        for partition in partition_ids(id, &history)? {
+            add(GroupFiles::Unread(partition));
+        }
+    }
+    Ok(())
 }
 
 /// The earliest event time that the queries need from the source `id`.
@@ -136,13 +151,13 @@ fn partition_ids(source: SourceId, history: &SourceHistory) -> anyhow::Result<Ve
     history.partitions().map(|partition| id(partition.extent.number)).collect()
 }
 
-/// The needed history files of all partitions of a source, in groups of about `records` records.
+/// The needed history files of all partitions of a source, in groups of about `group_size` records.
 async fn history_groups(
     plan: &Plan,
     id: SourceId,
     history: &SourceHistory,
     needed: impl Fn(PartitionId) -> NeededRecords,
-    records: u64,
+    group_size: u64,
 ) -> anyhow::Result<Vec<GroupFiles>> {
     let source = &plan.sources[id];
     let partitions: Vec<_> = partition_ids(id, history)?.into_iter().zip(history.partitions()).collect();
@@ -155,7 +170,7 @@ async fn history_groups(
         for (&(partition, partition_history), found) in batch.iter().zip(try_join_all(searches).await?) {
             // A partition without needed files gets an empty group, because tokens may still name it.
             let no_files = found.files.is_empty().then_some(0..0);
-            for files in runs(0..found.files.len(), records, |at| found.files[at].name.from).chain(no_files) {
+            for files in runs(0..found.files.len(), group_size, |at| found.files[at].name.from).chain(no_files) {
                 let group =
                     HistoryGroup::new(partition, &partition_history.extent, &found, files, needed(partition).from);
                 groups.push(GroupFiles::History(Box::new(group)));
@@ -262,6 +277,8 @@ impl FileGroup {
                 let import = import.context("the import is gone")?;
                 let all = &import.index.files;
                 if *continues {
+                    // An import is read like a partition whose offsets are row numbers. Resume where the preceding file
+                    // has ended.
                     let cursor = LogCursor { next: all[files.start].first_row, max: all[files.start - 1].newest };
                     feed.start_partition(PartitionId::import(*source), PartitionStart { cursor, first_offset: None })?;
                 }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 use anyhow::Context;
-use featuregrid_actors::training::{KeyBuckets, QueryHandler, ResultBatch, TrainingQueries, TrainingReplay};
+use featuregrid_actors::training::{
+    KeyBuckets, QueryHandler, ResultBatch, RowBuckets, TrainingQueries, TrainingReplay,
+};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, PackedReading};
@@ -111,19 +113,33 @@ impl StepTask<'_> {
                 _ => return Err(misrouted()),
             }
         }
+        // `queries` identifies each query by its position, which is the same as in `pending`.
         let clocks_by_position = (0..).zip(&pending).filter_map(|(at, query)| Some((at, *clocks.get(&query.id)?)));
         queries.resolve(clocks_by_position, &facts);
         drop(clocks);
 
+        let mut totals = self.replay_and_send(&queries, &rows, &pending, outbox)?;
+        totals.spilled_bytes = file.len();
+        outbox.send_totals(totals)
+    }
+
+    /// Runs the replay on other threads, while this thread sends the results.
+    fn replay_and_send(
+        &self,
+        queries: &TrainingQueries,
+        rows: &RowBuckets,
+        pending: &[PendingQuery],
+        outbox: &mut StepOutbox,
+    ) -> anyhow::Result<TrainingTotals> {
         let mut totals = TrainingTotals::default();
         let threads = self.options.threads;
-        let replay = TrainingReplay::new(&queries, &rows, threads);
+        let replay = TrainingReplay::new(queries, rows, threads);
         // Spark requires the same bytes from a task that it repeats, so the results must not be in the order in which
         // the threads finish. Each share gets a channel without a buffer, and the channels are drained in order.
         let (senders, receivers): (Vec<_>, Vec<_>) = replay.parts().map(|_| sync_channel(0)).unzip();
         let bytes_max = self.options.memory / RESULTS_DIVISOR / threads;
         let handlers = senders.into_iter().map(|sender| ShareHandler {
-            queries: &pending,
+            queries: pending,
             batches: Vec::new(),
             bytes: 0,
             bytes_max,
@@ -137,11 +153,10 @@ impl StepTask<'_> {
                 .context("cannot start a thread")?;
             // Each channel yields lists of batches, and ends when its handler is dropped.
             let batches = receivers.into_iter().flatten().flatten();
-            self.send_results(batches, &pending, &mut totals.summary, outbox)?;
+            self.send_results(batches, pending, &mut totals.summary, outbox)?;
             replaying.join().unwrap_or_else(|panic| resume_unwind(panic))
         })?;
-        totals.spilled_bytes = file.len();
-        outbox.send_totals(totals)
+        Ok(totals)
     }
 
     fn send_results(

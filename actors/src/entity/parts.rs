@@ -80,26 +80,27 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
         // The parts by start time. Pieces come from the lifetime aggregate, then the tiles, and then the raw rows.
         let mut totals_by_start = BTreeMap::new();
-        let mut add_piece = |time, stored_interval, kind, piece: PagePiece<'_>| {
-            let Some(times) = choose_part(time, stored_interval) else { return };
-            let empty = || PartTotals {
-                times: times.clone(),
-                kind,
-                cells: vec![0; shape.cells.words(form)],
-                collections: shape.empty_collections(),
+        let mut add_piece =
+            |time: Timestamp, stored_interval: Range<Timestamp>, kind: PartKind, piece: PagePiece<'_>| {
+                let Some(times) = choose_part(time, stored_interval) else { return };
+                let empty = || PartTotals {
+                    times: times.clone(),
+                    kind,
+                    cells: vec![0; shape.cells.words(form)],
+                    collections: shape.empty_collections(),
+                };
+                let PartTotals { cells, collections, .. } = totals_by_start.entry(times.start).or_insert_with(empty);
+                match piece {
+                    PagePiece::Cells(more, gathered) => {
+                        shape.cells.merge(cells, form, more);
+                        merge(collections, gathered);
+                    }
+                    PagePiece::Row(row, texts) => {
+                        RawRows::new(shape, row.words(), 1).add_to(form, cells);
+                        row.gather(shape, texts, collections);
+                    }
+                }
             };
-            let PartTotals { cells, collections, .. } = totals_by_start.entry(times.start).or_insert_with(empty);
-            match piece {
-                PagePiece::Cells(more, gathered) => {
-                    shape.cells.merge(cells, form, more);
-                    merge(collections, gathered);
-                }
-                PagePiece::Row(row, texts) => {
-                    RawRows::new(shape, row.words(), 1).add_to(form, cells);
-                    row.gather(shape, texts, collections);
-                }
-            }
-        };
 
         // `bounds.levels` has the time at which each level begins.
         if view.is_lifetime && shape.cells.n(self.lifetime(), form, 0) > 0 {
@@ -107,30 +108,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
             add_piece(Timestamp::MIN, Timestamp::MIN..bounds.levels[0], PartKind::Lifetime, piece);
         }
 
-        // The interval of the tile visited last. Tiles are visited oldest first.
-        let mut newest_tile = Timestamp::MIN..Timestamp::MIN;
-        // The lifetime aggregate already contains the rows of all coarser levels.
-        let level_count = if view.is_lifetime { 1 } else { shape.levels.len() };
-        for level in (0..level_count).rev() {
-            // A coarse tile ends early where the next finer level begins.
-            let level_end = if level == 0 { Timestamp::MAX } else { bounds.levels[level - 1] };
-            for index in self.level_start(level)..self.level_start(level) + self.level_len(level) {
-                let (start, cells) = self.tile(index);
-                newest_tile = start..shape.tile_end(level, start).min(level_end);
-                // For exact windows, a tile also stores its individual rows.
-                if shape.exact
-                    && let Some(rows) = heap.rows(index).stored(shape)
-                {
-                    for (row, texts) in rows {
-                        add_piece(row.ts(), newest_tile.clone(), PartKind::Tile, PagePiece::Row(row, texts));
-                    }
-                    continue;
-                }
-                let time = if view.is_session { shape.cells.load(cells, form, 0).first } else { start };
-                let piece = PagePiece::Cells(cells, if has_collections { heap.tile(index) } else { &[] });
-                add_piece(time, newest_tile.clone(), PartKind::Tile, piece);
-            }
-        }
+        let newest_tile =
+            self.visit_tiles(bounds, view, |time, tile, piece| add_piece(time, tile, PartKind::Tile, piece));
 
         for index in 0..self.raw_len() {
             let row = self.raw(index);
@@ -149,5 +128,44 @@ impl<M: PageMemory> EntityPage<'_, M> {
             collections,
         };
         totals_by_start.into_values().map(part).collect()
+    }
+
+    /// Passes the pieces of all tiles to `visit`, oldest first, each with its time and the interval of its tile.
+    /// Returns the interval of the newest tile, or an empty one if there is no tile.
+    fn visit_tiles(
+        &self,
+        bounds: &LadderBounds,
+        view: PartView,
+        mut visit: impl FnMut(Timestamp, Range<Timestamp>, PagePiece<'_>),
+    ) -> Range<Timestamp> {
+        let shape = self.shape;
+        let form = self.form();
+        let heap = self.memory.heap();
+        let has_collections = !shape.collection_specs.is_empty();
+
+        let mut interval = Timestamp::MIN..Timestamp::MIN;
+        // The lifetime aggregate already contains the rows of all coarser levels.
+        let level_count = if view.is_lifetime { 1 } else { shape.levels.len() };
+        for level in (0..level_count).rev() {
+            // A coarse tile ends early where the next finer level begins.
+            let level_end = if level == 0 { Timestamp::MAX } else { bounds.levels[level - 1] };
+            for index in self.level_start(level)..self.level_start(level) + self.level_len(level) {
+                let (start, cells) = self.tile(index);
+                interval = start..shape.tile_end(level, start).min(level_end);
+                // For exact windows, a tile also stores its individual rows.
+                if shape.exact
+                    && let Some(rows) = heap.rows(index).stored(shape)
+                {
+                    for (row, texts) in rows {
+                        visit(row.ts(), interval.clone(), PagePiece::Row(row, texts));
+                    }
+                    continue;
+                }
+                let time = if view.is_session { shape.cells.load(cells, form, 0).first } else { start };
+                let piece = PagePiece::Cells(cells, if has_collections { heap.tile(index) } else { &[] });
+                visit(time, interval.clone(), piece);
+            }
+        }
+        interval
     }
 }

@@ -47,10 +47,11 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             Arc::new(move |row| value.run(row, |value| count_of(row.cells[cell], value, row)).map(ListItem::Cell))
         }
         (ListFunction::Index, [list, index]) => {
-            let list = list::compile(list, inputs);
-            let index = CompiledOperand::new(index, inputs, exact::compile);
+            let list_code = list::compile(list, inputs);
+            let index_code = CompiledOperand::new(index, inputs, exact::compile);
             Arc::new(move |row| {
-                let (list, index) = both(list(row), index.evaluate(row))?;
+                // `both` fails if either operand is absent.
+                let (list, index) = both(list_code(row), index_code.evaluate(row))?;
                 let at = usize::try_from(index).ok().filter(|at| *at < list.len()).ok_or(AbsenceReason::Null)?;
                 let item = list.item(at);
                 row.spend(text_steps(item.cell()))?;
@@ -58,9 +59,9 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             })
         }
         (ListFunction::Dot | ListFunction::Cosine, [left, right]) => {
-            let [left, right] = [left, right].map(|side| list::compile(side, inputs));
+            let [left_code, right_code] = [left, right].map(|side| list::compile(side, inputs));
             Arc::new(move |row| {
-                let (left, right) = both(left(row), right(row))?;
+                let (left, right) = both(left_code(row), right_code(row))?;
                 row.spend(left.len() / PRODUCTS_PER_STEP)?;
                 Ok(ListItem::Cell(ExpressionCell::Float(product(function, &left, &right)?)))
             })
@@ -74,10 +75,11 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     }
 }
 
-/// Evaluates `exists` (`decisive` is true) or `all` (false) with three-valued logic. The loop stops at the first item
-/// whose body equals `decisive`.
+/// Evaluates `exists` or `all`. One item whose condition equals `decisive` settles the answer: a true one for `exists`,
+/// and a false one for `all`.
 fn quantify(each: &ListLoop, decisive: bool, row: &ExpressionRow<'_>) -> ExpressionCell<'static> {
     let mut answer = ExpressionCell::Bool(!decisive);
+    // The callback returns whether the loop continues.
     let ended = each.run(row, |_, _, result| {
         let truth = bool::of(result);
         let is_decisive = truth == Some(decisive);

@@ -4,6 +4,9 @@
 //! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time.
 //! *Folding* a page merges its old rows into tiles and drops what has expired. A folded page is *canonical*: equal on
 //! all replicas at the same offsets.
+//!
+//! The *slab* is the shard's memory for pages, and a *slot* is the place of one page in it. `slab.lend` borrows that
+//! memory, and updates the slot if the page moves.
 
 use std::io;
 use std::sync::Arc;
@@ -81,7 +84,8 @@ impl Shard {
         let at = self.ranges.find_range(range)?;
         debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
 
-        // Complete any running scan and set it aside, to preserve its result.
+        // A range has room for only one scan. So complete any running scan, set its result aside, and put it back after
+        // this one.
         self.ranges[at].complete_scan(&mut self.slab);
         let running = self.ranges[at].scan.take();
         self.scanner().begin_scan(range, /* since */ None)?;
@@ -98,8 +102,10 @@ impl Shard {
         self.ranges[at].complete_scan(&mut self.slab);
         let layout = Arc::clone(&self.ranges[at].layout);
         let ladders = layout.views[view].ladders.clone();
-        // Compute each ladder's time limits from the newest event times that the range has applied.
-        layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);
+        // The range's *frontier* tells how far it has applied the log. The newest event times at that point decide each
+        // ladder's time limits.
+        let newest_event_times = self.frontiers.clocks(self.ranges[at].frontier);
+        layout.bounds(newest_event_times, &mut self.scratch.bounds);
 
         // `sweep` folds all pages of a ladder, and removes the empty ones.
         let mut entries = Vec::new();

@@ -1,10 +1,11 @@
 //! Computes sink records from the state of a shard. `events` computes the record that an event triggers, `scan` those
 //! of all entities of a range, and `values` fills the slots of a record.
 //!
-//! A *slot* is the place of one value in a record.
-//! A sink's *own views* are those of its entity. A sink with an *interval* sends a record per entity at the end of each
-//! interval, which is then *closed*. A *cache* is a destination (Redis) that stores only the newest record of each key.
-//! A time is *out of range* if it is more than the source's `slack` before `t_max`, its maximum event time.
+//! A *slot* is the place of one value in a record. This file fills the slots of the sink's *own views*, which are the
+//! views of its entity.
+//!
+//! The state can answer only for recent times. With a `slack` of one hour and a newest event (`t_max`) at 12:00, any
+//! time before 11:00 is *out of range*, and a record for that time is skipped.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -45,7 +46,8 @@ pub struct SinkEvaluator {
 pub struct RangeTask {
     /// The range, and this node's right to send its records.
     pub grant: RangeGrant,
-    /// Orders the records of one owner, so that a cache can reject outdated ones.
+    /// Orders the records of one owner. A *cache* (Redis) stores only the newest record of each key, and needs this
+    /// order to reject outdated ones.
     pub(super) sequence: u64,
     /// The sink's position after this task. The range must have reached these offsets.
     pub(super) position: SinkPosition,
@@ -118,8 +120,10 @@ struct RangeContext<'a> {
 }
 
 impl RangeContext<'_> {
-    /// An evaluation time after all events and closed intervals, which never decreases (trace S11 in
-    /// docs/internals/protocols.md).
+    /// An evaluation time after all events, which never decreases (trace S11 in docs/internals/protocols.md).
+    ///
+    /// A sink with an *interval* sends a record per entity at the end of each interval. Such an end may be later than
+    /// all events, so it counts too.
     fn newest_time(&self) -> Timestamp {
         let interval_end = match self.task.position.interval {
             // `closing` is set while the records of an interval are being sent. `closed` is the end of the last

@@ -14,8 +14,8 @@ use featuregrid_protocol::position::OffsetVector;
 
 use crate::shard::SnapshotScope;
 
-/// Whether the next part must be a base: there is none yet, there are too many deltas, or they are larger than the
-/// base.
+/// Whether no further delta may be appended: there is no base yet, there are too many deltas, or they are larger than
+/// the base. `SnapshotScope::next` then chooses between a new base and one delta that replaces all others.
 ///
 /// This keeps the parts of a range at about twice its state, and the bytes written over time at about twice the
 /// changes, plus one base for each change of its size.
@@ -25,7 +25,7 @@ pub fn base_is_due(parts: &[SnapshotPart]) -> bool {
     deltas.len() >= DELTAS_MAX || deltas.iter().map(|delta| delta.bytes).sum::<u64>() > base.bytes
 }
 
-/// The offsets after which the next part holds changes; `None` if it must be a base.
+/// The offsets from which an appended delta would hold the changes; `None` if no delta may be appended.
 #[must_use]
 pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
     (!base_is_due(&manifest.parts) && !manifest.has_inherited_parts()).then(|| manifest.parts_offsets())

@@ -1,5 +1,11 @@
-//! Navigates Protobuf messages by the rules of the language: the last occurrence of a scalar wins, those of a message
-//! are merged, and a member of a `oneof` clears the others. `wire` reads the bytes.
+//! Finds the wanted fields in a Protobuf message. `wire` reads the bytes.
+//!
+//! An encoded message is a series of values, each tagged with a field number. A field may have several such
+//! *occurrences*, which Protobuf combines by these rules:
+//!
+//! - For a scalar, the last occurrence wins.
+//! - For a message, all occurrences are merged.
+//! - A member of a `oneof` clears the earlier occurrences of the other members.
 
 mod wire;
 
@@ -23,7 +29,8 @@ pub(super) struct ProtobufValue<'s, 'a> {
     is_repeated: bool,
     /// Whether the field tracks presence and is absent. Other absent fields have their default value.
     is_null: bool,
-    /// `Some` if this value represents a whole `oneof`. The inner option is the member that is set.
+    /// `None` for an ordinary value. For a whole `oneof`, `Some(Some(member))` if a member is set, and else
+    /// `Some(None)`.
     oneof: Option<Option<&'s ProtobufField>>,
     /// All occurrences but the last. Empty unless the field is repeated, or messages were concatenated.
     earlier: Vec<WireValue<'a>>,
@@ -55,7 +62,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
 
     /// Collects the wanted occurrences of the fields of this message.
     #[inline]
-    fn split(&self, is_wanted: impl Fn(u32) -> bool, found: &mut Occurrences<'a>) {
+    fn collect_fields(&self, is_wanted: impl Fn(u32) -> bool, found: &mut Occurrences<'a>) {
         for part in self.occurrences() {
             let mut input = part.bytes;
             while let Some(value) = WireValue::read(&mut input) {
@@ -66,7 +73,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
         }
     }
 
-    /// Builds the value of `field` from the occurrences that `split` has found.
+    /// Builds the value of `field` from the occurrences that `collect_fields` has found.
     #[inline]
     fn member(&self, message: &ProtobufMessage, field: &ProtobufField, found: &[WireValue<'a>]) -> Self {
         let mut member = Self::single(self.schema, field.of, None);
@@ -93,7 +100,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
     fn numbered(&self, number: u32) -> Option<Self> {
         let message = self.message()?;
         let mut found = Occurrences::new();
-        self.split(|other| other == number, &mut found);
+        self.collect_fields(|other| other == number, &mut found);
         Some(Self { is_null: false, ..self.member(message, field_of(message, number)?, &found) })
     }
 
@@ -202,7 +209,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
         // Every `oneof` member matters, because it can clear a wanted one.
         let matters = |field: &ProtobufField| field.oneof.is_some() || node.child_of_field(field.name).is_some();
         let mut found = Occurrences::new();
-        self.split(|number| field_of(message, number).is_some_and(matters), &mut found);
+        self.collect_fields(|number| field_of(message, number).is_some_and(matters), &mut found);
         for field in &message.fields {
             if let Some(child) = node.child_of_field(field.name) {
                 visit(child, &self.member(message, field, &found));

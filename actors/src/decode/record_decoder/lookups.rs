@@ -1,16 +1,15 @@
 //! Puts the looked-up values of a record into the fields of a derived source (`docs/internals/protocols.md`, section L,
 //! rule R3).
 //!
-//! A derived source has the records of its parent source, with the results of lookups in a header. For past records, a
-//! *fill* computes the results, which replace the header. A value that is approximate or absent has a *mark*. If a
-//! marked value decides which entity an event belongs to, the event is counted as a *doubt*, which flags reads of the
-//! view.
+//! A *derived source* has the records of its parent source, extended by the results of lookups. The results come from
+//! one of two places:
 //!
-//! For example, a view counts payments by the looked-up country of the merchant. If that lookup is marked, the payment
-//! may be counted for the wrong country and be missing from any other, so no single entity can carry the flag.
+//! - The *derived log* stores a copy of each new record, with the results in a header.
+//! - A *fill* computes the results for past records, and takes precedence over the header.
 //!
-//! The *derived log* stores the records with that header. A *repair* is an automatic backfill that corrects marked
-//! values. `row` is the number of an event within its record. `Mutation` branches are deliberate bugs that only tests
+//! A result that is approximate or absent has a *mark*. An automatic backfill, the *repair*, may correct it later.
+//!
+//! A record may contain several events, which `row` numbers. `Mutation` branches are deliberate bugs that only tests
 //! enable.
 
 use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue, RecordLookups};
@@ -41,7 +40,11 @@ pub(super) struct LookupSlots {
     counts_marked: bool,
 }
 
-/// How to count doubts for a view in which lookups decide the entity of an event.
+/// How to count the *doubts* of a view: the events for which a marked lookup has decided the entity.
+///
+/// For example, a view counts payments by the looked-up country of the merchant. If that lookup is marked, the payment
+/// may be counted for the wrong country and be missing from any other. No single entity can carry the flag, so a doubt
+/// flags the reads of the whole view.
 #[derive(Debug)]
 struct DoubtRule {
     /// The lookups that the view's key or filter uses.

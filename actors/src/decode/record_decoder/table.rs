@@ -29,6 +29,8 @@ pub(super) struct TableClassifier<'d> {
 }
 
 impl TableClassifier<'_> {
+    /// Decodes a record, and adds its row to the chunk. `inspect` receives the record if it is accepted, which includes
+    /// the outcome `Unmatched`: accepted without a row.
     pub(super) fn classify(
         &mut self,
         record: &RawRecord<'_>,
@@ -51,20 +53,21 @@ impl TableClassifier<'_> {
 
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
         let mut event = ParsedRecord { offset, log_timestamp, admit, event_time: row_time, fields: &fields };
-        let outcome = match change {
+        let outcome = if is_unserved(self.reader.source_plan(), record) {
             // A record that was loaded for a backfill may be unreadable under the served definitions. Even then it must
             // not become a dead letter, because the history and the backfill's view need it. So accept it without a
             // row.
-            _ if is_unserved(self.reader.source_plan(), record) => {
-                self.advance_to_load_time(log_timestamp);
-                event.event_time.get_or_insert(undated_time(log_timestamp));
-                RecordOutcome::Unmatched
+            self.advance_to_load_time(log_timestamp);
+            event.event_time.get_or_insert(undated_time(log_timestamp));
+            RecordOutcome::Unmatched
+        } else {
+            match change {
+                Ok(change) => {
+                    let change = self.redirect_withdrawal(record, &mut event, change);
+                    self.project_version(&event, change)
+                }
+                Err(reason) => RecordOutcome::Dead(reason),
             }
-            Ok(change) => {
-                let change = self.redirect_withdrawal(record, &mut event, change);
-                self.project_version(&event, change)
-            }
-            Err(reason) => RecordOutcome::Dead(reason),
         };
 
         if outcome.is_accepted() {
@@ -88,6 +91,7 @@ impl TableClassifier<'_> {
         RecordOutcome::Unmatched
     }
 
+    /// Parses the record into `fields`, and returns whether it sets or deletes a row.
     fn extract_version<'r>(
         &self,
         record: &RawRecord<'r>,
@@ -140,6 +144,8 @@ impl TableClassifier<'_> {
         }
     }
 
+    /// Checks the time of a version, and has the *projector* of the table's view turn its fields into a row of the
+    /// chunk.
     fn project_version(&mut self, event: &ParsedRecord<'_>, change: RowChange<'_>) -> RecordOutcome {
         let dated = self.dated_rows();
         let time = match event.event_time {
@@ -149,7 +155,8 @@ impl TableClassifier<'_> {
         };
         self.chunk.last_event_time = time;
         let source = self.reader.source_plan();
-        if time - event.log_timestamp > source.max_skew && source.level < FormatLevel::FUTURE_TABLE_ROWS {
+        let is_far_ahead_of_load = time - event.log_timestamp > source.max_skew;
+        if is_far_ahead_of_load && source.level < FormatLevel::FUTURE_TABLE_ROWS {
             return RecordOutcome::Dead(DeadReason::Future);
         }
 

@@ -1,17 +1,21 @@
-//! Decides when an interval of a sink closes, and which ranges are scanned next for its records or for a resend. The
-//! decisions follow from positions and event times, so there are no timers to restore.
+//! Decides which key ranges a sink scans next.
 //!
-//! A *scan* sends a record per entity, in slices and in order of key hash, so it starts at `KeyHash(0)`. In a position,
-//! `closed` is the end of the last interval that was sent completely, and `closing` is the end of the one being sent,
-//! with the next hash. A *step* is a range, its new position, and the scan to run, if any. `Timestamp::MIN` as an event
-//! time means that there has been no event.
+//! A *scan* sends a record for each entity of a range, in slices and in order of key hash. There are two reasons for a
+//! scan: a sink with `every` has reached the end of an interval, or a user has requested a *resend*.
 //!
-//! A sink with `every` sends its records at the end of each interval. A *resend* is one additional scan that a user has
-//! requested. A *cursor* has the position of one key range, and its `grant` is the right to send for that range. The
-//! *feed* tells how far this node has read and applied each partition.
+//! The sink's *position* in a range records the progress, so there are no timers to restore. For example, with `every:
+//! 1m` and `wait: 10s`:
 //!
-//! For example, with `every: 1m`, `wait: 10s` and `closed` at 12:00, the next interval is due when all partitions have
-//! passed 12:01:10. `closing` is then 12:01 until the scan has reached the last hash.
+//! ```text
+//!                                        closed   closing
+//! the interval up to 12:00 is sent       12:00    none
+//! all partitions have passed 12:01:10    12:00    12:01, from hash 0
+//! a slice is scanned                     12:00    12:01, from the next hash
+//! the last slice is scanned              12:01    none
+//! ```
+//!
+//! A `RangeCursor` has the position of one range, and the right to send for it (`grant`). The *feed* tells how far this
+//! node has read and applied each partition. `Timestamp::MIN` as an event time means that there has been no event.
 
 use std::sync::Arc;
 
@@ -30,6 +34,7 @@ use crate::sinks::evaluator::{EntityScan, RangeWork};
 const SCANS_MAX: usize = 16;
 
 impl SinkRunner {
+    /// Returns the next *steps*. Each has the grant of a range, its new position, and the scan to run, if any.
     pub(super) fn plan_scans(&mut self, context: &TickContext<'_>) -> Vec<PlannedStep> {
         let mut steps = Vec::new();
         // Starting a resend is a step of its own, so that the request soon becomes part of the stored position.
@@ -117,10 +122,11 @@ impl SinkRunner {
         let times = feed.of_source(self.sink().source).filter(|(_, log)| !log.is_halted).map(|(partition, log)| {
             let at = cursor_in(&cursor.position, partition, feed);
             let mut passed = at.max;
-            // A batch of rows that waits for this sink counts too. Estimate the batch's start from its newest time and
-            // the most event time that a batch may cover.
-            if let Some(held) = feed.held_at(partition, at.next) {
-                passed = passed.max(held - chunk_span(self.sink().slack));
+            // Ingest may be holding back the partition's next batch of rows until this sink has advanced. The partition
+            // has then passed the start of that batch. Estimate the start from the batch's newest time and the most
+            // event time that a batch may cover.
+            if let Some(newest_held) = feed.held_at(partition, at.next) {
+                passed = passed.max(newest_held - chunk_span(self.sink().slack));
             }
             // The sink has all records that the log had at `sampled_at`, so an idle partition delays no interval.
             if at.next >= log.end {
@@ -134,6 +140,7 @@ impl SinkRunner {
 
 /// Whether the range's state has reached the sink's position, which a scan requires.
 fn has_caught_up(cursor: &RangeCursor, feed: &SinkFeed) -> bool {
+    // `position.cursors` has the sink's offset (`next`) and newest event time (`max`) in each partition.
     let mut with_events = cursor.position.cursors.iter().filter(|(_, at)| at.max > Timestamp::MIN);
     with_events.all(|(partition, at)| at.next <= feed.applied(cursor.grant.range, *partition).next)
 }

@@ -24,7 +24,7 @@ use std::time::Duration;
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::shard::SnapshotScope;
+use featuregrid_actors::shard::{ScannedRange, SnapshotScope};
 use featuregrid_actors::snapshot::compaction::must_replace_parts;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
@@ -156,7 +156,8 @@ struct SnapshotContext {
     applied: AppliedRecordsFn,
     scheduler: Arc<Mutex<SnapshotScheduler>>,
     durability: Arc<SnapshotCounters>,
-    /// Set while the offsets of idle ranges do not fit into the lease. Idle ranges are then committed like the others.
+    /// Whether the lease's record of the offsets of idle ranges has run out of room. Idle ranges are then committed
+    /// like the others.
     is_record_full: Arc<AtomicBool>,
 }
 
@@ -322,6 +323,15 @@ impl SnapshotContext {
             let reached = self.progress.with_starts(all_offsets(&scanned.head().positions));
             scanned.erasure = scanned_plan.erasures.last_passed(&reached);
         }
+        self.encode_and_commit(range, scanned).await
+    }
+
+    /// Stores a scanned range as a part. Waits first until the limit on pending uploads has room for it.
+    async fn encode_and_commit(
+        &self,
+        range: RangeId,
+        scanned: ScannedRange,
+    ) -> Result<AttemptOutcome, SnapshotAttemptError> {
         let is_delta = scanned.head().since.is_some();
 
         // Reserve an upper bound of the encoded size: the entity states plus a quarter for length prefixes, the event

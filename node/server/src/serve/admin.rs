@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use axum::http::Extensions;
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::convert::encode;
 use featuregrid_base::error::ClassifiedError;
@@ -18,7 +19,7 @@ use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
-use featuregrid_protocol::plan::{ObjectKind, SourceKind};
+use featuregrid_protocol::plan::{ObjectKind, Plan, SourceKind, SourcePlan};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio::sync::Semaphore;
@@ -40,7 +41,7 @@ use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;
 use crate::node::memory::MemoryStatus;
-use crate::node::status::{RecoveryStatus, StoreStatus, status};
+use crate::node::status::{PartitionStatus, RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
 use crate::telemetry::names::MEMORY_USES;
 
@@ -125,6 +126,27 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
     v1::HistoryStatus { events: *events, files: *files, bytes: *bytes, missing: *missing, lag: lag.values().sum() }
 }
 
+fn partition_status(node: &Node, plan: &Plan, state: PartitionStatus) -> v1::PartitionStatus {
+    let PartitionStatus { partition, position, log_end, halted } = state;
+    let counters = &position.counters;
+    v1::PartitionStatus {
+        id: partition.0,
+        source: plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone()),
+        partition: partition.number(),
+        next: position.next,
+        log_end,
+        max_event_micros: event_micros(position.max),
+        records: counters.records,
+        late: counters.late,
+        dead_lettered: counters.dead_lettered,
+        tombstones: counters.tombstones,
+        unmatched: counters.unmatched,
+        routed: counters.routed,
+        behind_transaction: node.progress.behind_transaction(partition),
+        halted: halted.unwrap_or_default(),
+    }
+}
+
 /// Flushes the event history, and waits until it is complete up to now.
 async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), Status> {
     // Even if the event history is disabled, `table_history` writes the part that derived sources need.
@@ -150,30 +172,9 @@ impl Admin for AdminService {
         let policy = quotation_policy(&request);
         let state = status(&self.node).await;
         let plan = self.node.router.plan();
-        let name = |partition: PartitionId| {
-            plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone())
-        };
         let freshness_micros = |percent| self.node.freshness.percentile(percent).map(|age| age.0.unsigned_abs());
 
-        let partitions = state.partitions.into_iter().map(|partition| {
-            let counters = &partition.position.counters;
-            v1::PartitionStatus {
-                id: partition.partition.0,
-                source: name(partition.partition),
-                partition: partition.partition.number(),
-                next: partition.position.next,
-                log_end: partition.log_end,
-                max_event_micros: event_micros(partition.position.max),
-                records: counters.records,
-                late: counters.late,
-                dead_lettered: counters.dead_lettered,
-                tombstones: counters.tombstones,
-                unmatched: counters.unmatched,
-                routed: counters.routed,
-                behind_transaction: self.node.progress.behind_transaction(partition.partition),
-                halted: partition.halted.unwrap_or_default(),
-            }
-        });
+        let partitions = state.partitions.into_iter().map(|partition| partition_status(&self.node, &plan, partition));
         let views = state.views.into_iter().map(|view| {
             let crate::node::status::ViewStatus { name, rows, applied, duplicate, rejected } = view;
             v1::ViewStatus { name, rows, applied, duplicate, rejected }
@@ -331,49 +332,7 @@ impl Admin for AdminService {
 
         let node = Arc::clone(&self.node);
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
-        tokio::task::spawn_blocking(move || {
-            let mut shown = 0;
-            let schemas = OfflineSchemas::new(Some(Arc::clone(&node.objects)), None);
-            let mut examiner = DeadLetterExaminer::new(node.router.plan(), schemas);
-            let plan = node.router.plan();
-            let hidden = CallerRights::of(&caller, &plan, SEEING).hidden_names();
-
-            // Returns whether the client wants more. A limit of 0 means no limit.
-            let mut send = |dead_letter: DeadLetter| {
-                shown += 1;
-                let explanation = examiner.explain(&dead_letter).map(|text| hidden.redact(&text));
-                let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
-                let is_sent = sender.blocking_send(wire).is_ok();
-                is_sent && (limit == 0 || shown < limit)
-            };
-
-            // With `newest_first`, the scan only collects the newest dead letters, which are sent afterwards.
-            let mut newest = BTreeMap::new();
-            let newest_max = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
-            let listed = scan_dead_letters(&node, &filter, |dead_letter| {
-                if !newest_first {
-                    return send(dead_letter);
-                }
-
-                newest.insert((dead_letter.timestamp, dead_letter.partition, dead_letter.offset), dead_letter);
-                if newest.len() as u64 > newest_max {
-                    newest.pop_first();
-                }
-                !sender.is_closed()
-            });
-            if let Err(error) = listed {
-                // The client may have disconnected.
-                let _ = sender.blocking_send(Err(error.into()));
-                return;
-            }
-
-            for dead_letter in newest.into_values().rev() {
-                let wants_more = send(dead_letter);
-                if !wants_more {
-                    break;
-                }
-            }
-        });
+        tokio::task::spawn_blocking(move || stream_dead_letters(&node, &caller, &filter, limit, newest_first, &sender));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
@@ -388,23 +347,8 @@ impl Admin for AdminService {
         let plan = node.plans.latest();
 
         let source = filter.source.as_ref().and_then(|name| plan.source(plan.sources.id_of(name)?));
-        let advice = "An event whose looked-up key is null needs a default with coalesce(...), or a dated row and `apply --refill`";
         if let Some(source) = source {
-            // Fails for a derived source, whose events come from its parent.
-            source.require_own_events().map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
-        }
-        match source.map(|source| (&source.kind, &source.name)) {
-            Some((SourceKind::ChangingRows(..), name)) => {
-                return Err(Status::failed_precondition(format!(
-                    "the records of a source with `row_key` are not replayed, because newer ones may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {name} --compare`"
-                )));
-            }
-            Some((SourceKind::Table(_), _)) => {
-                return Err(Status::failed_precondition(
-                    "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
-                ));
-            }
-            Some((SourceKind::Events | SourceKind::Derived(_), _)) | None => {}
+            require_replayable(source)?;
         }
 
         let done = tokio::task::spawn_blocking(move || replay(&node, &selection, dry_run)).await;
@@ -527,6 +471,77 @@ impl Admin for AdminService {
         let plan = self.node.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
         Ok(Response::new(usage::get(&self.node, &rights, &plan).await))
+    }
+}
+
+/// Fails unless the source has events of its own, because only these can be replayed.
+fn require_replayable(source: &SourcePlan) -> Result<(), Status> {
+    let advice =
+        "An event whose looked-up key is null needs a default with coalesce(...), or a dated row and `apply --refill`";
+    // Fails for a derived source, whose events come from its parent.
+    source.require_own_events().map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
+
+    let name = &source.name;
+    match source.kind {
+        SourceKind::ChangingRows(..) => Err(Status::failed_precondition(format!(
+            "the records of a source with `row_key` are not replayed, because newer ones may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {name} --compare`"
+        ))),
+        SourceKind::Table(_) => Err(Status::failed_precondition(
+            "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
+        )),
+        SourceKind::Events | SourceKind::Derived(_) => Ok(()),
+    }
+}
+
+/// Sends the selected dead letters to a client, each with an explanation. A `limit` of 0 means no limit. Blocks.
+fn stream_dead_letters(
+    node: &Node,
+    caller: &Extensions,
+    selection: &DeadLetterSelection,
+    limit: u64,
+    newest_first: bool,
+    sender: &tokio::sync::mpsc::Sender<Result<v1::DeadLetter, Status>>,
+) {
+    let mut shown = 0;
+    let schemas = OfflineSchemas::new(Some(Arc::clone(&node.objects)), None);
+    let mut examiner = DeadLetterExaminer::new(node.router.plan(), schemas);
+    let plan = node.router.plan();
+    let hidden = CallerRights::of(caller, &plan, SEEING).hidden_names();
+
+    // Returns whether the client wants more.
+    let mut send = |dead_letter: DeadLetter| {
+        shown += 1;
+        let explanation = examiner.explain(&dead_letter).map(|text| hidden.redact(&text));
+        let message = wire(node, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
+        let is_sent = sender.blocking_send(message).is_ok();
+        is_sent && (limit == 0 || shown < limit)
+    };
+
+    // With `newest_first`, the scan only collects the newest dead letters, which are sent afterwards.
+    let mut newest = BTreeMap::new();
+    let listed = if newest_first {
+        let newest_max = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
+        scan_dead_letters(node, selection, |dead_letter| {
+            newest.insert((dead_letter.timestamp, dead_letter.partition, dead_letter.offset), dead_letter);
+            if newest.len() as u64 > newest_max {
+                newest.pop_first();
+            }
+            !sender.is_closed()
+        })
+    } else {
+        scan_dead_letters(node, selection, &mut send)
+    };
+    if let Err(error) = listed {
+        // The client may have disconnected.
+        let _ = sender.blocking_send(Err(error.into()));
+        return;
+    }
+
+    for dead_letter in newest.into_values().rev() {
+        let wants_more = send(dead_letter);
+        if !wants_more {
+            break;
+        }
     }
 }
 

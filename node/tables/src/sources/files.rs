@@ -116,7 +116,7 @@ impl FileSource {
                 let folder =
                     tempfile::tempdir().map_err(|error| waiting(format!("a temporary folder: {error}; set TMPDIR")))?;
                 let path = folder.path().join(Path::new(&shown).file_name().unwrap_or_default());
-                tree.save(file, &path, drop).map_err(waiting)?;
+                tree.save(file, &path, /* progress */ drop).map_err(waiting)?;
                 (path, Some(folder))
             }
         };
@@ -132,18 +132,21 @@ impl FileSource {
         let outcome = catch_unwind(AssertUnwindSafe(read))
             .unwrap_or_else(|_| Err(anyhow::anyhow!("{shown}: the file is damaged")));
 
-        let classify = |error: anyhow::Error| {
-            let why = format!("{error:#}").replace(&*input.path.to_string_lossy(), &shown);
-            let mut io_errors = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
-            // An error of the operating system says nothing about the content.
-            if io_errors.any(|cause| cause.raw_os_error().is_some()) {
-                return LoadError::Waiting(why);
-            }
-            // Treat the message as quoting user data, because any reader or library may include a cell in it.
-            let rest = why.strip_prefix(&shown).map_or_else(|| format!(": {why}"), str::to_owned);
-            LoadError::Refused(QuotingMessage::new(&shown, &rest.into()))
-        };
         // An error from `take` is already a `LoadError`.
-        outcome.map_err(|error| error.downcast().unwrap_or_else(classify))
+        outcome.map_err(|error| error.downcast().unwrap_or_else(|other| classify_read_error(&other, &input, &shown)))
     }
+}
+
+/// Decides whether a failure to read `input` is retried, or refuses the file. The message names the file as `shown`,
+/// because its local path may be that of a temporary download.
+fn classify_read_error(error: &anyhow::Error, input: &InputFile, shown: &str) -> LoadError {
+    let why = format!("{error:#}").replace(&*input.path.to_string_lossy(), shown);
+    let mut io_errors = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    // An error of the operating system says nothing about the content.
+    if io_errors.any(|cause| cause.raw_os_error().is_some()) {
+        return LoadError::Waiting(why);
+    }
+    // Treat the message as quoting user data, because any reader or library may include a cell in it.
+    let rest = why.strip_prefix(shown).map_or_else(|| format!(": {why}"), str::to_owned);
+    LoadError::Refused(QuotingMessage::new(shown, &rest.into()))
 }

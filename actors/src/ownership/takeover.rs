@@ -1,8 +1,9 @@
-//! Fences the lease of a failed incarnation, the *victim*, and waits until the lease has expired. The victim's ranges
-//! can then be claimed.
+//! Makes sure that a failed process has stopped, so that its key ranges can be claimed.
 //!
-//! An incarnation is one run of a node's process. To *fence* its lease is to overwrite the lease with the state FENCED.
-//! The node that does so is the *successor*. A lease also carries a *node record*: the offsets of its idle ranges.
+//! Each run of a node's process, an *incarnation*, may act only while it renews its *lease*, an object in the store.
+//! The failed incarnation is the *victim*, and the node that takes over is the *successor*. The successor *fences* the
+//! lease by overwriting it with the state FENCED, which prevents further renewals. Then the successor waits until the
+//! last renewal has expired.
 //!
 //! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
 //! partition would fence each other. A node fences only its own earlier incarnations immediately.
@@ -45,7 +46,8 @@ use crate::ports::{
     StoreRequest, StoredObject,
 };
 
-/// Incarnations that are known to have stopped, each with the final node record of its lease.
+/// Incarnations that are known to have stopped, each with the final *node record* of its lease. The record has the
+/// offsets reached by those ranges that got no rows since their last snapshot.
 pub type FencedNodes = BTreeMap<Incarnation, NodeRecord>;
 
 /// The takeover of one incarnation.
@@ -58,8 +60,9 @@ pub struct LeaseTakeover {
     observer: LeaseObserver,
     /// The node record in the last observed version of the victim's lease.
     record: Option<NodeRecord>,
-    /// The nonce (the random number of a write) of the last observed version, if that version is ASKED. A fence over it
-    /// reuses the nonce, which shows every successor that the question was never answered.
+    /// Identifies the open question, if the last observed version is ASKED. Every write has a random number, its
+    /// *nonce*. A fence over a question repeats the question's nonce. Another successor that saw the question can thus
+    /// tell that no answer came in between, and need not restart its wait.
     question: Option<Nonce>,
     /// When the victim was last suspected.
     suspected: MonotonicTime,

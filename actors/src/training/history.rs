@@ -211,12 +211,15 @@ impl HistoryPartition {
         let applied_at = if offset < self.backlog_end { applied_at.map(|time| time.min(max)) } else { applied_at };
 
         let span = &mut self.span;
+        // `first_applied_at` is the first visibility time that is known. `first` is the very first record, even if its
+        // time is unknown.
         span.first_applied_at = span.first_applied_at.or(applied_at);
         let applied_at_or_min = applied_at.unwrap_or(Timestamp::MIN);
         span.first.get_or_insert((offset, applied_at_or_min));
         span.last_applied_at = applied_at_or_min;
         self.first_read_offset.get_or_insert(offset);
-        if offset >= self.loaded_from {
+        let is_first_load_complete = offset >= self.loaded_from;
+        if is_first_load_complete {
             span.loaded_at.get_or_insert(applied_at_or_min);
         }
 
@@ -272,22 +275,33 @@ impl RowRetention {
             return;
         }
 
-        // Repeated rows, and those that an import has replaced, must not be aggregated, and so count as duplicates.
-        let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
-        let rule = if is_repeated {
-            DuplicateRule::Always
-        } else if is_replaced {
+        let rule = self.duplicate_rule(partition, source, row, is_repeated);
+        self.rows.push(RowOrigin { partition, applied_at, rule }, row);
+    }
+
+    /// How the replay decides whether `row` is a duplicate. A repeated row, and one that an import has replaced, must
+    /// not be aggregated, and so always count as duplicates.
+    #[inline]
+    fn duplicate_rule(
+        &self,
+        partition: PartitionId,
+        source: &SourcePlan,
+        row: &Row<'_>,
+        is_repeated: bool,
+    ) -> DuplicateRule {
+        if is_repeated {
+            return DuplicateRule::Always;
+        }
+        if source.is_replaced(partition, row.head.place.offset(), row.head.ts) {
             // Serving still records the event id of a replaced row of the topic, which the order of arrival must
             // reproduce.
             let records_id = self.order == EventOrder::Arrival && !partition.is_import();
-            if records_id { DuplicateRule::AlwaysWithId } else { DuplicateRule::Always }
-        } else {
-            match self.order {
-                EventOrder::Arrival => DuplicateRule::FirstToArrive,
-                EventOrder::Time => DuplicateRule::Earliest,
-            }
-        };
-        self.rows.push(RowOrigin { partition, applied_at, rule }, row);
+            return if records_id { DuplicateRule::AlwaysWithId } else { DuplicateRule::Always };
+        }
+        match self.order {
+            EventOrder::Arrival => DuplicateRule::FirstToArrive,
+            EventOrder::Time => DuplicateRule::Earliest,
+        }
     }
 }
 
@@ -457,8 +471,10 @@ impl TrainingHistory {
         self.partitions.get(&partition).map_or(self.numbering_start, |partition| partition.decoder.position().next)
     }
 
-    /// Checks, decodes and accounts for one record. `decode` must pass the record to the decoder, and call its second
-    /// argument with each accepted event. It returns `None` if the offset is out of order.
+    /// Checks, decodes and accounts for one record, whether raw or already parsed.
+    ///
+    /// `decode` must pass the record to the decoder, and call its second argument with each accepted event. `decode`
+    /// returns `None` if the offset is out of order.
     fn add_record(
         &mut self,
         id: PartitionId,

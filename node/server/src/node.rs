@@ -3,11 +3,12 @@
 //! Keys are divided into *ranges*. A node holds *replicas* of some ranges, and *owns* those whose snapshots it writes.
 //! The node may write only while it holds its time-limited *lease*. The *epoch* of a range grows with each new owner.
 //!
-//! `start` has the steps of a start, `log_opening` finds the partitions, `actors` starts the supervised shards and
-//! readers, `observer` instruments the shards, `memory` watches the memory limit and `clock_check` the clock,
-//! `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a
-//! running node; `offset_commit` publishes its offsets, and `peer_service` answers other nodes. `retention` deletes old
-//! data from the data folder.
+//! - Starting: `start` has the steps, `log_opening` finds the partitions, `actors` starts the supervised shards and
+//!   readers, and `edited_file` backfills a changed definitions file.
+//! - Watching: `observer` instruments the shards, `memory` watches the memory limit, and `clock_check` the clock.
+//! - Reporting: `status` and `digest` describe the node, `offset_commit` publishes its offsets, and `peer_service`
+//!   answers other nodes.
+//! - `retention` deletes old data from the data folder, and `mutation` injects a stall.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -337,8 +338,9 @@ impl Node {
         self.sinks.flush().await;
         if may_write {
             tokio::join!(self.health.flush(), self.usage.flush());
-            // Wait until the history contains the events that were applied before another node started. In a rolling
-            // restart, no other node may know when they were applied.
+            // The event history records when each event was applied. A node that started later cannot know these times,
+            // and in a rolling restart all other nodes may have started later. So wait until the history contains such
+            // events.
             wait_for_stop(|| {
                 !self.history_writer.iter().chain(&self.table_history).any(HistoryWriter::is_handing_over)
             })

@@ -42,7 +42,7 @@ pub(crate) struct UsageTracker {
     own: Mutex<UsageRecord>,
     /// The reads that need no flush: the record that was last written, plus any local reads that the write dropped to
     /// meet the size limit.
-    stored: Mutex<UsageRecord>,
+    flushed: Mutex<UsageRecord>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +86,7 @@ impl UsageTracker {
             period: AtomicU64::default(),
             notes: Mutex::default(),
             own: Mutex::default(),
-            stored: Mutex::default(),
+            flushed: Mutex::default(),
         })
     }
 
@@ -199,7 +199,7 @@ impl UsageTracker {
                 tracker.add_notes();
 
                 // Flush new readers immediately, and mere timestamps rarely. Only a node with a valid lease may write.
-                let has_news = tracker.own.lock().has_news_for(&tracker.stored.lock());
+                let has_news = tracker.own.lock().has_news_for(&tracker.flushed.lock());
                 if (has_news || tick % STORE_TICKS == 0) && tracker.services.ownership.is_leased() {
                     tracker.flush().await;
                 }
@@ -223,8 +223,9 @@ impl UsageTracker {
             record.prune(&plan, clock::wall());
             record
         };
-        let known = self.stored.lock().clone();
-        if with_own(known.clone()) == known {
+        let flushed = self.flushed.lock().clone();
+        let has_nothing_new = with_own(flushed.clone()) == flushed;
+        if has_nothing_new {
             return;
         }
 
@@ -242,7 +243,7 @@ impl UsageTracker {
             Ok((merged != current).then_some(merged))
         });
         match tokio::time::timeout(STORE_TIMEOUT, written).await {
-            Ok(Ok(stored)) => *self.stored.lock() = with_own(stored.unwrap_or_default()),
+            Ok(Ok(stored)) => *self.flushed.lock() = with_own(stored.unwrap_or_default()),
             _ => tracing::debug!("the record of reads is stored later"),
         }
     }

@@ -1,11 +1,12 @@
 //! The ledger: what a table's loader remembers about its loads and source files, so that it can detect what changed.
-//! From format level 4 on, the ledger is stored in each segment of the table log.
 //!
-//! In a dated table (one with a `timestamp`), each row is a version that applies from its time on. A version can be
-//! withdrawn when its file no longer contains it.
+//! The loader copies the table's rows to the *table log*, a series of files (*segments*) in the object store. From
+//! format level 4 on, each segment also stores the ledger.
 //!
-//! The table log is the loader's copy of the rows, a series of files (segments) in the object store. An erasure removes
-//! the rows of some keys, and is prepared before it takes effect.
+//! In a *dated* table (one with a `timestamp`), each row is a *version* that applies from its time on. A version can be
+//! *withdrawn* when its file no longer contains it.
+//!
+//! An *erasure* removes the rows of some keys, and is prepared before it takes effect.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ pub struct TableLedger {
     pub stale_rows: u64,
     /// Warnings about rejected rows and about ties between files.
     pub warnings: Vec<String>,
-    /// Set in the segments that were written for a backfill.
+    /// Set in the segments of a *staged* load, which a backfill makes under definitions that are not served yet.
     pub stage: Option<StagedLoad>,
     /// The source files that have been loaded.
     pub files: BTreeMap<PathHash, LoadedFile>,
@@ -97,7 +98,8 @@ impl PathHash {
 pub struct LoadedFile {
     /// The file's folder; `None` if the file is directly below the path of the table.
     pub folder: Option<PathHash>,
-    /// A hash of the file's metadata in a listing; `None` if the file must be compared with the table again.
+    /// A hash of the file's metadata in a listing, unrelated to the `versions` of rows. `None` if the file must be
+    /// compared with the table again.
     pub version: Option<u64>,
     /// Whether the file has disappeared from the source.
     pub is_gone: bool,

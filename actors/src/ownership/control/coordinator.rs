@@ -73,6 +73,12 @@ pub struct LevelUpgrade {
 }
 
 /// Drives one proposal to its outcome.
+///
+/// The leases are listed three times, each time to answer another question:
+///
+/// 1. `Surveying`, before the manifests are read: who could change a manifest afterwards (`writers`)?
+/// 2. `Listing`, after the entry is created: who must report (`expected`)?
+/// 3. `Relisting`, before the decision: who has started during the hold, and so is paused without a report?
 #[derive(Clone, Debug)]
 pub struct ControlCoordinator {
     proposal: ControlProposal,
@@ -422,18 +428,7 @@ impl ControlCoordinator {
             level = level.max(*to);
         }
 
-        // In each partition, take the maximum of the reports, the manifests and the previous activation.
-        let mut at = ActivationPoint::default();
-        for frontier in self.reports.values() {
-            at.raise(frontier);
-        }
-        if !enabled(Mutation::B5DeadOwnerAhead) {
-            at.raise(&self.durable);
-        }
-        if !enabled(Mutation::B9WithoutPrevious) {
-            let (_, previous_activation) = &self.proposal.active;
-            at.raise(previous_activation);
-        }
+        let at = self.activation_point();
 
         // An erasure must activate exactly where it paused each table's loader, because later records were loaded
         // without knowledge of the erasure (PROTOCOLS X R7).
@@ -444,6 +439,23 @@ impl ControlCoordinator {
         ControlDecision::active(level, at)
     }
 
+    /// In each partition, the maximum of the reports, the manifests and the previous activation.
+    fn activation_point(&self) -> ActivationPoint {
+        let mut at = ActivationPoint::default();
+        for reported in self.reports.values() {
+            at.raise(reported);
+        }
+        if !enabled(Mutation::B5DeadOwnerAhead) {
+            at.raise(&self.durable);
+        }
+        if !enabled(Mutation::B9WithoutPrevious) {
+            let (_, previous_activation) = &self.proposal.active;
+            at.raise(previous_activation);
+        }
+        at
+    }
+
+    /// Starts to store the decision, which takes effect unless another node has stored one first.
     fn decide(&self, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         let key = ObjectKey::Decision(self.index());
         let body = encode_or_report(&key, &decision, out)?;

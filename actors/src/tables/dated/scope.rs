@@ -1,15 +1,17 @@
 //! Finds the times of a dated table that its changed files can affect, so that loading a new day reads only that day's
-//! files. A *version* is the row of one key at one time, and the *ledger* records what was loaded from each file.
+//! files.
 //!
-//! A *dated* table takes the time of each row from a column. The *table log* is the loader's copy of the source in the
-//! object store, from which all nodes build the table. Rows with the same key and time are *tied*: the winner *hides*
-//! the others, and its removal *uncovers* them. A file's *obstacle* is the reason why it cannot be loaded.
+//! A *dated* table takes the time of each row from a column, and a *version* is the row of one key at one time. A load
+//! compares the files with the *table log*, the copy of their rows from which all nodes build the table.
 //!
-//! A version that no file has any more may be *withdrawn*: the loader appends the key's previous row, or a deletion, at
-//! the time of that version.
+//! Added rows affect only their own times. Removed rows need more reading, for two reasons:
 //!
-//! The ledger orders changes of files by offsets, not by a clock. The `since` of a file is the end of the table log
-//! when the file was loaded or disappeared.
+//! - Rows with the same key and time are *tied*, and the winner *hides* the others. Removing the winner *uncovers* a
+//!   row that may be in an unchanged file.
+//! - A version that no file has any more may be *withdrawn*, which replaces it with the key's previous row.
+//!
+//! The *ledger* records what was loaded from each file, and orders changes by offsets instead of a clock. The `since`
+//! of a file is the end of the table log when the file was loaded or disappeared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +90,7 @@ impl LoadScope {
 
     /// Whether an unchanged file must be read, because the table log is not enough to resolve ties with its rows.
     pub(super) fn needs(&self, file: &SurveyedFile) -> bool {
-        // A file gets its `shape` when it is read.
+        // A file gets its `shape` when it is read, or an `obstacle` if it cannot be loaded.
         let is_unread = file.shape.is_none() && file.obstacle.is_none();
         let log_resolves_ties = self.has_names && !self.uncovers;
         is_unread && !log_resolves_ties && file.facts.times.overlaps(self.times)
@@ -122,7 +124,8 @@ impl LoadScope {
                 }
                 compared.insert(file.id());
             } else if let Some(known) = ledger.files.get_mut(&file.id()) {
-                // A file's `version` is a hash of its metadata. `None` makes the next load read the file again.
+                // This `version` is unrelated to rows: it is a hash of the file's metadata. `None` makes the next load
+                // read the file again.
                 known.version = file.obstacle.is_none().then_some(file.version);
             }
         }
@@ -243,11 +246,17 @@ fn contents_by_folder(
     folders
 }
 
-/// Whether the folders of a file give its timestamp, or spell a date such as `dt=20260114` or `2026/01/14`.
+/// Whether the folders of a file set its time column, as in `COLUMN=VALUE`, or spell a date.
 fn names_day(file: &str, time_column: Option<&str>) -> bool {
     let (folders, _) = file.rsplit_once('/').unwrap_or_default();
     let mut columns = folders.split('/').filter_map(|folder| Some(folder.split_once('=')?.0));
-    let numbers: Vec<&str> = folders.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).collect();
+    let sets_time = columns.any(|column| time_column.is_some_and(|time| folded_name(column).eq(folded_name(time))));
+    sets_time || spells_date(folders)
+}
+
+/// Whether a path contains a plausible date, such as `2026/01/14` or `dt=20260114`.
+fn spells_date(path: &str) -> bool {
+    let numbers: Vec<&str> = path.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).collect();
     // A date is either three consecutive numbers, or the first eight digits of one.
     let joined = numbers.iter().filter_map(|digits| Some([digits.get(..4)?, digits.get(4..6)?, digits.get(6..8)?]));
     let is_date = |[year, month, day]: [&str; 3]| {
@@ -255,8 +264,7 @@ fn names_day(file: &str, time_column: Option<&str>) -> bool {
         time.is_some_and(|time| epoch::implausibility(time).is_none())
     };
 
-    columns.any(|column| time_column.is_some_and(|time| folded_name(column).eq(folded_name(time))))
-        || numbers.array_windows().copied().chain(joined).any(is_date)
+    numbers.array_windows().copied().chain(joined).any(is_date)
 }
 
 /// Records the newest version time before the offset `end`, so that later loads can skip the log before it.

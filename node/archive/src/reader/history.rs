@@ -66,12 +66,15 @@ impl<'a> HistoryScan<'a> {
         Ok(Self { history, files, unread: offsets, previous_end: None, after_gap: None })
     }
 
+    /// Returns the file that has the first unread offset, or else the gap up to the next readable file. For example,
+    /// with the files 0..10 and 20..30, the second call reads the file 20..30, saves it in `after_gap`, and returns the
+    /// gap at 10.
     fn next_piece(&mut self) -> Result<HistoryPiece, PastError> {
         let store = &*self.history.store;
         let first = self.unread.start;
 
         // Find the next readable file that reaches beyond `first`.
-        let mut damage = None;
+        let mut first_damage = None;
         let mut file = self.after_gap.take();
         while file.is_none() {
             let Some((listed, found)) = self.files.next() else { break };
@@ -79,7 +82,7 @@ impl<'a> HistoryScan<'a> {
                 // Skip a file without unread offsets, such as the empty file of a partition that was quiet at midnight.
                 Ok(passed) if passed.footer.to.next <= first => self.previous_end = Some(passed.footer.to),
                 Ok(next) => file = Some(next),
-                Err(PastError::Damaged(damaged)) => damage = damage.or(Some(damaged)),
+                Err(PastError::Damaged(damaged)) => first_damage = first_damage.or(Some(damaged)),
                 Err(error) => return Err(error),
             }
         }
@@ -101,7 +104,7 @@ impl<'a> HistoryScan<'a> {
 
         // Unless a damaged file explains the gap, a file is lost.
         let lost = || self.history.extent.lost_at(store, self.previous_end.as_ref(), first);
-        Ok(HistoryPiece::Gap(first, damage.unwrap_or_else(lost)))
+        Ok(HistoryPiece::Gap(first, first_damage.unwrap_or_else(lost)))
     }
 }
 

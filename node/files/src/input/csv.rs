@@ -113,9 +113,12 @@ fn is_narrow_header(rows: &[ByteRecord]) -> bool {
     name_count > 1 && next.iter().take(name_count).any(is_value) && rows.iter().all(|row| names(row) <= name_count)
 }
 
-/// The parser's input: the file with standard quotes, followed by the sentinel. `Take` limits the length of each row,
-/// and `advance` renews that limit, which starts at 0. `RecordedInput` retains the raw bytes of the current row, to
-/// check its quotes.
+/// The parser's input, from the innermost layer to the outermost:
+///
+/// 1. `StandardQuotes` rewrites the file's backslash escapes.
+/// 2. `Chain` appends the sentinel.
+/// 3. `Take` limits the length of a row. The limit starts at 0, and `advance` sets it anew for each row.
+/// 4. `RecordedInput` retains the raw bytes of the current row, to check its quotes.
 type BoundedInput = RecordedInput<Take<Chain<StandardQuotes<Box<dyn BufRead>>, &'static [u8]>>>;
 
 /// Yields batches in which empty cells are null.
@@ -230,14 +233,7 @@ impl CsvTable {
         let bytes = self.row.as_slice();
         let is_too_long = self.parser.get_ref().input.limit() == 0;
         let is_unterminated = bytes.ends_with(SENTINEL) || is_too_long;
-        // The parser is at the end of the row, but errors should name the line where the row begins.
-        self.line = if self.layout.has_line_feeds {
-            let inner_line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count();
-            let final_line_feed = usize::from(!is_unterminated);
-            self.parser.position().line() as usize - inner_line_feeds - final_line_feed
-        } else {
-            self.line + 1
-        };
+        self.line = self.first_line_of_row(is_unterminated);
 
         let spans_lines = bytes.contains(if self.layout.has_line_feeds { &b'\n' } else { &b'\r' });
         if is_too_long && !spans_lines {
@@ -251,6 +247,17 @@ impl CsvTable {
             self.check_quotes(start, spans_lines)?;
         }
         Ok(true)
+    }
+
+    /// The line in which the row that was just read begins. The parser reports only the line after the row, and counts
+    /// only line feeds.
+    fn first_line_of_row(&self, is_unterminated: bool) -> usize {
+        if !self.layout.has_line_feeds {
+            return self.line + 1;
+        }
+        let inner_line_feeds = self.row.as_slice().iter().filter(|byte| **byte == b'\n').count();
+        let final_line_feed = usize::from(!is_unterminated);
+        self.parser.position().line() as usize - inner_line_feeds - final_line_feed
     }
 
     /// Fails if the row that was just read, from the byte `start` on, has a stray quote. The parser accepts such a
@@ -275,21 +282,21 @@ impl CsvTable {
     /// The columns and the line of each row. There are no rows at the end of the file.
     fn next_rows(&mut self) -> anyhow::Result<(Vec<StringArray>, Vec<usize>)> {
         let mut columns: Vec<StringBuilder> = self.names.iter().map(|_| StringBuilder::with_capacity(0, 0)).collect();
-        let mut numbers = Vec::new();
+        let mut lines = Vec::new();
         let mut bytes = 0;
-        while numbers.len() < BATCH_ROWS && bytes < BATCH_BYTES && self.advance()? {
+        while lines.len() < BATCH_ROWS && bytes < BATCH_BYTES && self.advance()? {
             let cells = cells(&self.row, &mut self.encoding, self.is_padded)?;
             // Concatenated exports repeat the header.
             let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
             // The header may end with blank cells, which are not columns. In a row of the same width, the cells below
             // them are notes beside the table, and are ignored.
-            let named = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
-            if filled(named) == 0 || (is_header && self.layout.known_columns > 0) {
+            let without_notes = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
+            if filled(without_notes) == 0 || (is_header && self.layout.known_columns > 0) {
                 continue;
             }
 
             // The row needs a cell for every column, and no value beyond them apart from such notes.
-            let fits_header = cells.len() >= columns.len() && filled(named) <= columns.len();
+            let fits_header = cells.len() >= columns.len() && filled(without_notes) <= columns.len();
             if !fits_header {
                 bail!(
                     "the header has {} cells, but this row has {}; complete or remove it, and quote values that contain {:?}",
@@ -309,9 +316,9 @@ impl CsvTable {
                 // Arrow also stores an offset for each cell.
                 bytes += cell.len() + size_of::<i32>();
             }
-            numbers.push(self.line);
+            lines.push(self.line);
         }
-        Ok((columns.iter_mut().map(StringBuilder::finish).collect(), numbers))
+        Ok((columns.iter_mut().map(StringBuilder::finish).collect(), lines))
     }
 
     fn next_batch(&mut self) -> anyhow::Result<Option<TableBatch>> {

@@ -140,6 +140,16 @@ fn recovery(node: &Node) -> RecoveryStatus {
     RecoveryStatus { from, ranges, bytes, rebuild: rebuild.stats(clock::monotonic()) }
 }
 
+/// Corrects the counters of a table's partition, and returns the number of rows of its first load.
+///
+/// A table is first loaded by a backfill, into a view that is not served yet. The rows of that load match no served
+/// view, and so were counted as unmatched. The status reports them as routed to the table's view instead.
+fn reclassify_first_load(counters: &mut PartitionCounters) -> u64 {
+    let rows = std::mem::take(&mut counters.unmatched);
+    counters.routed += rows;
+    rows
+}
+
 /// Collects the status of the node by querying every shard.
 pub async fn status(node: &Node) -> NodeStatus {
     let shards = node.router.statuses().await;
@@ -169,12 +179,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         can_check_views &= are_ranges_aligned;
 
         if plan.sources.has_table_log(partition.source()) {
-            // A table is first loaded by a backfill, into a view that is not served yet. The rows of that load match no
-            // served view, and so are counted as unmatched. Report them as routed, and add them to the table's view
-            // below.
-            let rows = std::mem::take(&mut position.counters.unmatched);
-            position.counters.routed += rows;
-            first_load_rows.insert(partition.source(), rows);
+            first_load_rows.insert(partition.source(), reclassify_first_load(&mut position.counters));
         }
 
         totals += &position.counters;

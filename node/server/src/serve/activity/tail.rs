@@ -61,13 +61,14 @@ impl SourceTail {
     ) -> Result<(), PastError> {
         let schemas = crate::explain::schemas(services);
         let mut tails = self.partitions(services, collector)?;
-        let logged = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
-        // The depth for a single partition is the total number of records wanted.
-        let lacking = collector.depth(1).saturating_sub(logged);
+        let records_in_log = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
+        let records_wanted = collector.depth(/* partitions */ 1);
+        let lacking = records_wanted.saturating_sub(records_in_log);
 
         let source = &self.plan.sources[self.source];
-        // A derived source adds looked-up fields to its events, and its *fill* holds those of past events. A pending
-        // source is not in force, so its fill may have been deleted.
+        // A derived source adds looked-up fields to its events. For past events, these values are stored apart, in a
+        // *fill*, and the decoder needs them before each record. A *pending* source is removed or not served yet, so
+        // its fill may have been deleted.
         let mut filled = if source.past.is_pending { None } else { crate::explain::filled_lookups(services, source)? };
         let mut take = |record: &PastRecord<'_>, decoder: &mut RecordDecoder| {
             if let Some(filled) = &mut filled {

@@ -1,8 +1,11 @@
 //! Keeps a copy of the store consistent although erasures rewrite objects in place (`docs/internals/protocols.md`,
 //! section X, rule R5).
 //!
-//! An *erasure* removes the records of some keys from all stored objects. *Segments* hold the logs of tables and
-//! derived sources, and a *manifest* describes the snapshot of one key range.
+//! Objects are copied from a *source* store to a *target* store, which may have them from an earlier run. An *erasure*
+//! removes the records of some keys by rewriting objects under their old names. So an object that the target already
+//! has may have to be copied again.
+//!
+//! *Segments* hold the logs of tables and derived sources, and a *manifest* describes the snapshot of one key range.
 //!
 //! Invariant: the record of erasure progress in a copy is not newer than any other of its objects. A restored cluster
 //! then repeats the rewrites that the copy lacks.
@@ -78,8 +81,9 @@ impl RewriteWindow {
 
 /// Whether an erasure may have rewritten the segments too early for the `copied` snapshots.
 ///
-/// Segments are rewritten when all snapshots have passed the erasure. If the current snapshots have passed an erasure
-/// that the copied ones have not, the copied segments may lack records that a restore needs for other entities.
+/// An erased record may also count for other entities, so it is removed from the segments only when all snapshots
+/// include it. For example, a snapshot is copied at offset 90. The source's snapshots then pass an erasure at 100, and
+/// record 95 is removed before its segment is copied. A restore would replay from 90, and miss that record.
 pub(super) async fn have_overtaken(
     source: &dyn ObjectStore,
     copied: &[Manifest],

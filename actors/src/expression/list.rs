@@ -38,6 +38,7 @@ impl CompiledList {
     #[must_use]
     pub fn run(&self, row: &ExpressionRow<'_>) -> Value {
         let Ok(list) = (self.code)(row) else { return Value::Null };
+        // The result cannot show that an item was invalid, so the caller learns that through the row's `tally`.
         if let Some(tally) = row.tally {
             tally.has_invalid_item.set(list.cells().any(|cell| cell == ExpressionCell::Bad));
         }
@@ -235,11 +236,12 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             Arc::new(move |row| {
                 let mut items = Vec::new();
                 each.run(row, |list, at, result| {
-                    match result {
-                        _ if function == ListFunction::Map => items.push(ListItem::of(result)),
-                        ExpressionCell::Bool(true) => items.push(list.item(at)),
-                        _ => {}
+                    if function == ListFunction::Map {
+                        items.push(ListItem::of(result));
+                    } else if matches!(result, ExpressionCell::Bool(true)) {
+                        items.push(list.item(at));
                     }
+                    // Neither function ends the loop early.
                     true
                 })?;
                 Ok(ItemList::Computed(items))
@@ -267,11 +269,13 @@ fn split<'r>(whole: Cow<'r, str>, separator: &str) -> Option<Vec<ListItem<'r>>> 
     }
 }
 
+/// The first occurrence of each non-null item, in the order of the list.
 fn distinct<'r>(list: &ItemList<'r>, row: &ExpressionRow<'_>) -> Result<ItemList<'r>, AbsenceReason> {
     let mut firsts: Vec<usize> = list.present(row)?.collect();
-    // The sort is stable, so the first occurrence stays.
+    // Sort the indexes by their items. The sort is stable, so the first of equal items survives `dedup_by`.
     firsts.sort_by(|one, other| list.order(*one, *other));
     firsts.dedup_by(|one, other| list.order(*one, *other).is_eq());
+    // Restore the order of the list.
     firsts.sort_unstable();
     Ok(ItemList::Computed(firsts.into_iter().map(|at| list.item(at)).collect()))
 }

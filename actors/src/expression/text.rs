@@ -51,21 +51,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             let otherwise = compile(otherwise, inputs);
             Arc::new(move |row| if condition.holds(row) { then(row) } else { otherwise(row) })
         }
-        (ExpressionFunction::Coalesce, values) => {
-            let codes = all(values, inputs, compile);
-            Arc::new(move |row| {
-                // Bad arguments are skipped like nulls, but make the result bad if no argument has a value.
-                let mut reason = AbsenceReason::Null;
-                for code in &codes {
-                    match code(row) {
-                        Err(AbsenceReason::Null) => {}
-                        Err(bad) => reason = bad,
-                        text => return text,
-                    }
-                }
-                Err(reason)
-            })
-        }
+        (ExpressionFunction::Coalesce, values) => coalesce(values, inputs),
         (ExpressionFunction::Concat, [left, right]) => {
             let left = compile(left, inputs);
             let right = compile(right, inputs);
@@ -76,16 +62,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         }
         (ExpressionFunction::Lower, [value]) => cased(value, inputs, u8::is_ascii_uppercase, str::to_ascii_lowercase),
         (ExpressionFunction::Upper, [value]) => cased(value, inputs, u8::is_ascii_lowercase, str::to_ascii_uppercase),
-        (ExpressionFunction::Trim, [value]) => {
-            let value = compile(value, inputs);
-            Arc::new(move |row| {
-                Ok(match value(row)? {
-                    Cow::Borrowed(text) => Cow::Borrowed(text.trim_matches(SPACE)),
-                    Cow::Owned(text) if text.trim_matches(SPACE).len() == text.len() => Cow::Owned(text),
-                    Cow::Owned(text) => Cow::Owned(text.trim_matches(SPACE).to_owned()),
-                })
-            })
-        }
+        (ExpressionFunction::Trim, [value]) => trim(value, inputs),
         (
             ExpressionFunction::Capture,
             [value, Expression { kind: ExpressionKind::Literal(ExpressionLiteral::Text(text)), .. }],
@@ -94,7 +71,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             let value = compile(value, inputs);
             Arc::new(move |row| {
                 let text = value(row)?;
-                // Patterns match bytes, so a group may end inside a character.
+                // Patterns match bytes, so the first group may end inside a character. The result is then null.
                 let group = pattern.captures(text.as_bytes()).and_then(|found| text.get(found.get(1)?.range()));
                 group.map(|group| Cow::Owned(group.to_owned())).ok_or(AbsenceReason::Null)
             })
@@ -106,6 +83,34 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     }
 }
 
+/// Yields the first argument that has a value. If none has, the result is bad if any argument was, and otherwise null.
+fn coalesce(values: &[Expression], inputs: &mut ExpressionInputs) -> TextCode {
+    let codes = all(values, inputs, compile);
+    Arc::new(move |row| {
+        let mut reason = AbsenceReason::Null;
+        for code in &codes {
+            match code(row) {
+                Ok(text) => return Ok(text),
+                Err(AbsenceReason::Null) => {}
+                Err(bad) => reason = bad,
+            }
+        }
+        Err(reason)
+    })
+}
+
+fn trim(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
+    let value = compile(value, inputs);
+    Arc::new(move |row| {
+        Ok(match value(row)? {
+            Cow::Borrowed(text) => Cow::Borrowed(text.trim_matches(SPACE)),
+            Cow::Owned(text) if text.trim_matches(SPACE).len() == text.len() => Cow::Owned(text),
+            Cow::Owned(text) => Cow::Owned(text.trim_matches(SPACE).to_owned()),
+        })
+    })
+}
+
+/// Compiles a function that takes a list and yields one text.
 fn of_list(expression: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
     let item = list_values::compile(expression, inputs);
     Arc::new(move |row| match item(row)? {
@@ -119,7 +124,7 @@ fn of_list(expression: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
 /// Compiles a function that [`text_edits`] implements. Returns `None` for any other function.
 fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut ExpressionInputs) -> Option<TextCode> {
     let whole = compile(arguments.first()?, inputs);
-    let owned_or_bad = |text: Option<String>| text.ok_or(AbsenceReason::Bad);
+    let bad_if_none = |text: Option<String>| text.ok_or(AbsenceReason::Bad);
     let literal = |argument: &Expression| {
         if let ExpressionKind::Literal(ExpressionLiteral::Text(text)) = &argument.kind {
             Some(text.clone())
@@ -135,21 +140,21 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
                 // Without a second bound, the substring extends to the end of the text.
                 let end = bounds.get(1).map_or(Ok(i128::MAX), |bound| bound.evaluate(row));
                 let (text, (start, end)) = both(whole(row), both(bounds[0].evaluate(row), end))?;
-                owned_or_bad(text_edits::substring(&text, start, end).map(str::to_owned)).map(Cow::Owned)
+                bad_if_none(text_edits::substring(&text, start, end).map(str::to_owned)).map(Cow::Owned)
             })
         }
         (ExpressionFunction::Replace, [old, new]) => {
             let [old_code, new_code] = [old, new].map(|argument| compile(argument, inputs));
             Arc::new(move |row| {
                 let (text, (old_text, new_text)) = both(whole(row), both(old_code(row), new_code(row)))?;
-                owned_or_bad(text_edits::replace(&text, &old_text, &new_text)).map(Cow::Owned)
+                bad_if_none(text_edits::replace(&text, &old_text, &new_text)).map(Cow::Owned)
             })
         }
         (ExpressionFunction::ReplaceMatches, [matched, new]) => {
             let regex = character_pattern(&literal(matched)?).ok()?;
             let replacement = literal(new)?;
             Arc::new(move |row| {
-                owned_or_bad(text_edits::replace_matches(&whole(row)?, &regex, &replacement)).map(Cow::Owned)
+                bad_if_none(text_edits::replace_matches(&whole(row)?, &regex, &replacement)).map(Cow::Owned)
             })
         }
         _ => return None,

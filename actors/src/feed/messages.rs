@@ -1,8 +1,12 @@
-//! Messages between a log reader, which decodes a partition, and the receivers to which it sends frames of rows. Any
+//! Messages between a *log reader*, which decodes a partition, and the *receivers* that subscribe to its rows. Any
 //! message may be lost, duplicated, delayed or reordered.
 //!
-//! A subscription covers a set of key ranges, and its id is called a *generation*. An *incarnation* is one run of a
-//! node's process. A *replay* reads the log again for a subscriber that is behind.
+//! 1. A receiver subscribes to a set of key ranges. The id of the subscription is called its *generation*.
+//! 2. The reader accepts or refuses. If the receiver is far behind, the log is read again for it (a *replay*).
+//! 3. The reader sends *frames*. A frame has all rows of the ranges in an interval of offsets.
+//! 4. The receiver acknowledges the frames, or sends a *nack* to get missed ones again.
+//!
+//! Both sides are identified by their *incarnation*, which is one run of a node's process.
 
 use featuregrid_protocol::codec::FingerprintList;
 use featuregrid_protocol::frame::{DecodedChunk, Frame};

@@ -1,5 +1,8 @@
-//! The entry of one range in the replica table, which tracks the local copy (replica) of each range's state. *Effects*
-//! are an owner's actions outside the node, such as sending sink records.
+//! What a node knows about its *replica* of one key range, that is, its local copy of the range's state.
+//!
+//! Several nodes may hold a replica of a range. *Placement* chooses these nodes, and sets the `demand` of an entry. The
+//! ownership protocol makes one node the owner, and sets the `role`. Only the owner has *effects*: actions outside the
+//! node, such as sending sink records.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -71,6 +74,7 @@ impl ReplicaEntry {
     pub(super) fn state(&self) -> ReplicaState {
         match self.stage {
             ReplicaStage::Absent if !self.is_recovering => ReplicaState::Absent,
+            // An absent replica that is recovering is about to be restored, and so is a detaching one.
             ReplicaStage::Absent | ReplicaStage::Restoring(_) | ReplicaStage::Detaching => ReplicaState::Restoring,
             ReplicaStage::CatchingUp(_) => ReplicaState::CatchingUp,
             ReplicaStage::Serving => ReplicaState::Serving,

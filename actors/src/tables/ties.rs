@@ -39,7 +39,7 @@ impl TieBreaker {
     }
 
     /// Leaves the winner in `best`, and returns whether that is `row`. The rows of one file must come in their order.
-    pub(super) fn challenge(&mut self, best: &mut Option<SpooledRecord>, mut row: SpooledRecord) -> bool {
+    pub(super) fn challenge(&mut self, best: &mut Option<SpooledRecord>, row: SpooledRecord) -> bool {
         let Some(best) = best else {
             *best = Some(row);
             return true;
@@ -49,12 +49,10 @@ impl TieBreaker {
             [&*best, &row].map(|row| self.created.as_ref().and_then(|created| created.of(row)));
         // `origin` is the index of the row's file. Within one file, the later row wins.
         let wins = (row_created, row.origin) >= (best_created, best.origin);
-        if wins {
-            std::mem::swap(best, &mut row);
-        }
+        let loser = if wins { std::mem::replace(best, row) } else { row };
 
         let is_won_by_time = best_created.is_some() && row_created.is_some() && best_created != row_created;
-        self.record_outcome(best, &row, is_won_by_time);
+        self.record_outcome(best, &loser, is_won_by_time);
         wins
     }
 
@@ -76,6 +74,7 @@ impl CreatedTimes {
         let mut fields = Vec::new();
         self.extractor.payload(&record, &mut fields).ok()?;
         self.extractor.complete(&record, &mut fields);
+        // The source declares no fields, so the event time is the first extracted value.
         fields[0].event_time(&self.source.event_timestamp.rules, self.source.level)
     }
 }

@@ -32,6 +32,7 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::list;
 use featuregrid_protocol::history::{HistoryCoverage, HistoryFileName, HistoryFileStart, HistoryLink, HistoryStarts};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::import::ReplayedEvents;
 use featuregrid_protocol::plan::Plan;
 use futures_util::future::try_join_all;
 
@@ -81,56 +82,69 @@ impl SourceHistory {
         // before the days are listed, and the starts afterwards.
         let all_coverage: HistoryCoverage = history.or_default(record(&**store, ObjectKey::HistoryCoverage).await?);
         let coverage = all_coverage.sources.get(name);
-        let marked = match id {
+        let bookmarked = match id {
             Some(id) => history.follow_bookmarks(id).await?,
             None => BTreeMap::new(),
         };
         let listings = Arc::new(DayListings::open(store, name).await?);
+
         // Without the coverage and the bookmarks, only the file names tell which partitions exist.
         let are_partitions_recorded = coverage.is_some() && id.is_some();
         let mut numbers = if are_partitions_recorded { BTreeSet::new() } else { listings.all_partitions().await? };
         let starts: HistoryStarts = history.or_default(record(&**store, ObjectKey::HistoryStarts).await?);
 
-        numbers.extend(marked.keys());
+        numbers.extend(bookmarked.keys());
         numbers.extend(coverage.into_iter().flat_map(|coverage| coverage.ends.keys()));
         numbers.extend(starts.sources.get(name).into_iter().flat_map(BTreeMap::keys));
         for number in numbers {
-            let MarkedEnd { bookmark, end: end_of_chain } = marked.get(&number).copied().unwrap_or_default();
-            let start = starts.get(name, number);
-            // An import (past events uploaded from files) can stand in for deleted history, but lacks the dead letters
-            // that were replayed after the import. `replayed` bounds the offsets and times of such events, and is
-            // stored with the start. If a partition has a bookmark but no start, the widest bounds are assumed.
-            let replayed = match (start, bookmark, served) {
-                (None, Some(bookmark), Some(plan)) => {
-                    let HistoryFileStart { from, day } = bookmark.start();
-                    let next = HistoryFileName { source: name.to_owned(), day, partition: number, from };
-                    starts::unrecorded_replays(&**store, plan, &next).await?
-                }
-                _ => starts.replayed(name, number),
-            };
+            let MarkedEnd { bookmark, end: end_of_chain } = bookmarked.get(&number).copied().unwrap_or_default();
+            let replayed = history.replayed_events(number, bookmark, &starts, served).await?;
             let recorded = HistoryExtent {
-                start,
+                start: starts.get(name, number),
                 bookmark,
                 end: coverage.map_or(0, |coverage| coverage.end(number)),
                 is_table: served.zip(id).is_some_and(|(plan, id)| plan.sources.has_table_log(id)),
                 replayed,
             };
 
-            // Searching for the files of a partition without events would list all days, so such a partition gets no
-            // `FileRun`. The sign is that it has neither a bookmark nor a start. But both records could also have been
-            // lost, so one more fact must agree: either the coverage ends at offset 0, or the starts of this source
-            // have survived, and would name the partition if it had begun.
-            let has_begun = marked.contains_key(&number) || recorded.start.is_some();
+            // A partition that never had events gets no `FileRun`, because a search in it would list all days.
+            let has_begun = bookmarked.contains_key(&number) || recorded.start.is_some();
+            // The bookmark and the start could both be lost, so their absence needs confirmation. Either the coverage
+            // ends at offset 0, or the starts of this source have survived and do not name the partition.
             let is_confirmed_empty = recorded.end == 0 || starts.sources.contains_key(name);
             let files = if are_partitions_recorded && !has_begun && is_confirmed_empty {
                 None
             } else {
                 Some(FileRun::new(Arc::clone(&listings), number, &recorded, end_of_chain))
             };
+
             let extent = PartitionExtent::new(name, number, recorded);
             history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, files));
         }
         Ok(history)
+    }
+
+    /// Bounds the offsets and times of the *replayed* events in the deleted history of partition `number`.
+    ///
+    /// An import (past events uploaded from files) can stand in for deleted history. But the import lacks the old
+    /// events that were appended to the log after it, such as replayed dead letters. So the bounds of these events are
+    /// stored with the partition's start.
+    async fn replayed_events(
+        &self,
+        number: u32,
+        bookmark: Option<HistoryLink>,
+        starts: &HistoryStarts,
+        served: Option<&Plan>,
+    ) -> Result<Option<ReplayedEvents>, StoreTimeoutError> {
+        match (starts.get(&self.name, number), bookmark, served) {
+            // The partition has begun, but its start is not recorded. Assume the widest bounds.
+            (None, Some(bookmark), Some(plan)) => {
+                let HistoryFileStart { from, day } = bookmark.start();
+                let next = HistoryFileName { source: self.name.clone(), day, partition: number, from };
+                starts::unrecorded_replays(&*self.store, plan, &next).await
+            }
+            _ => Ok(starts.replayed(&self.name, number)),
+        }
     }
 
     /// Like [`Self::open`], but a derived source that `plan` declares also gets the files of its parent from before its

@@ -258,37 +258,43 @@ pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCod
         ranges.retain(Range::is_misplaced);
     }
 
-    if arguments.query.output == OutputFormat::Json {
-        for range in &ranges {
-            let hot_key = |key: &BusyKey| json!({ "key": key.parts, "share": f64::from(key.per_mille) / 1000.0 });
-            let mut line =
-                json!({ "range": range.range, "owner": range.owner, "epoch": range.epoch, "placed": range.placed });
-            line["snapshot_bytes"] = range.snapshot_bytes.into();
-            if arguments.busy {
-                line["busy"] = range.busy.iter().map(hot_key).collect();
-            }
-            say!("{line}");
-        }
-        return Ok(ExitCode::SUCCESS);
+    match arguments.query.output {
+        OutputFormat::Json => print_ranges_as_json(&ranges, arguments.busy),
+        OutputFormat::Table => print_ranges_as_table(&ranges, arguments.busy),
     }
+    Ok(ExitCode::SUCCESS)
+}
 
+fn print_ranges_as_json(ranges: &[Range], shows_hot_keys: bool) {
+    for range in ranges {
+        let hot_key = |key: &BusyKey| json!({ "key": key.parts, "share": f64::from(key.per_mille) / 1000.0 });
+        let mut line =
+            json!({ "range": range.range, "owner": range.owner, "epoch": range.epoch, "placed": range.placed });
+        line["snapshot_bytes"] = range.snapshot_bytes.into();
+        if shows_hot_keys {
+            line["busy"] = range.busy.iter().map(hot_key).collect();
+        }
+        say!("{line}");
+    }
+}
+
+fn print_ranges_as_table(ranges: &[Range], shows_hot_keys: bool) {
     let hot_key = |key: &BusyKey| format!("{} {}%", key.parts.join(","), key.per_mille / 10);
     let row = |range: &Range| {
         let size =
             range.snapshot_bytes.map_or("-".to_owned(), |bytes| format!("{:.1}", bytes as f64 / f64::from(1 << 20)));
         let mut row =
             vec![range.range.clone(), range.owner.clone(), range.epoch.to_string(), range.placed.join(", "), size];
-        if arguments.busy {
+        if shows_hot_keys {
             row.push(range.busy.iter().map(hot_key).collect::<Vec<_>>().join(", "));
         }
         row
     };
     let mut heading = vec!["range", "owner", "epoch", "placed on", "snapshot MiB"];
-    if arguments.busy {
+    if shows_hot_keys {
         heading.push("hot keys");
     }
     table(&heading, &ranges.iter().map(row).collect::<Vec<_>>());
-    Ok(ExitCode::SUCCESS)
 }
 
 async fn split(SplitArguments { to, wait, query }: SplitArguments) -> anyhow::Result<ExitCode> {
@@ -347,20 +353,33 @@ pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitC
         }
 
         let retry_at = deadline.min(Instant::now() + RETRY_INTERVAL);
-        let mut backoff = RetryPolicy::TRANSITION.backoff();
-        while Instant::now() < retry_at {
-            backoff.pause().await;
-            let ranges = all_ranges(&mut client, /* busy */ false).await?;
-            if ranges.iter().any(|listed| listed.range == range && listed.owner == node) {
-                say!("{range} is owned by {node}");
-                return Ok(ExitCode::SUCCESS);
-            }
+        if wait_for_owner(&mut client, &range, &node, retry_at).await? {
+            say!("{range} is owned by {node}");
+            return Ok(ExitCode::SUCCESS);
         }
         if Instant::now() >= deadline {
             let why = reply.err().map(|status| format!(": {}", status.message())).unwrap_or_default();
             bail!("{range} has not moved to {node} yet{why}; `featuregrid ranges` shows its owner");
         }
     }
+}
+
+/// Polls until `node` owns `range`. Returns false if the deadline passes first.
+async fn wait_for_owner(
+    client: &mut AdminClient<NodeChannel>,
+    range: &str,
+    node: &str,
+    deadline: Instant,
+) -> anyhow::Result<bool> {
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
+    while Instant::now() < deadline {
+        backoff.pause().await;
+        let ranges = all_ranges(client, /* busy */ false).await?;
+        if ranges.iter().any(|listed| listed.range == range && listed.owner == node) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode> {

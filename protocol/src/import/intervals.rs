@@ -1,17 +1,22 @@
-//! All imports of a source as consecutive intervals of event time, and how a control entry changes them. Within its
-//! interval, an import's events are used instead of the events in the log.
+//! Describes which past events of a source come from *imports* (uploaded files) instead of the log. The imports form
+//! consecutive intervals of event time:
 //!
 //! ```text
 //! event time   MIN ----------- U1 ------ U2 ------ U3 -------->
 //!              | first import  | append  | append  | the log
 //! rows         0               812       840       871
 //! ```
-//! The rows of all intervals are numbered consecutively. An interval that loses a part to a later import keeps its
-//! stored files, and names fewer of their rows.
 //!
-//! A control entry is one change to the cluster's definitions or imports. An import replaces only the log records
-//! before its cutover, the end of the log when the import began. An old event that is appended later is called
-//! replayed.
+//! A row has two numbers. One counts across all intervals, as in the picture. The other, called `stored`, counts within
+//! the files of the row's import. These files never change: if a later import replaces a part of an interval, the
+//! interval just refers to fewer stored rows.
+//!
+//! The *cutover* of an import is the end of the log when the import began. The import replaces only the log records
+//! before its cutover. An event with an imported time that is appended later is *replayed*, and counts in addition to
+//! the import.
+//!
+//! A new import arrives as an `ImportChange` in a *control entry*, which is one change to the cluster's definitions or
+//! imports.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -156,6 +161,30 @@ impl ImportInterval {
     pub(crate) fn stored_row(&self, row: Offset) -> Offset {
         self.stored.start + row.saturating_sub(self.first_row).min(self.rows())
     }
+
+    /// The part of this interval before the time `until`. `end_row` is the first row that is cut off, counted across
+    /// all intervals, and `newest` is the time of the row before it.
+    fn part_before(&self, until: Timestamp, end_row: Offset, newest: Timestamp) -> Self {
+        Self {
+            until,
+            stored: self.stored.start..self.stored_row(end_row),
+            newest: self.newest.min(newest),
+            gap: self.gap.as_ref().map(|gap| gap.start..gap.end.min(until)).filter(|gap| !gap.is_empty()),
+            ..self.clone()
+        }
+    }
+
+    /// The part of this interval from the time `from` on. The rows before `old_row` are cut off. The others are
+    /// renumbered so that `old_row` becomes `new_row`. Both count across all intervals.
+    fn part_from(&self, from: Timestamp, old_row: Offset, new_row: Offset) -> Self {
+        Self {
+            from: self.from.max(from),
+            first_row: new_row + self.first_row.saturating_sub(old_row),
+            stored: self.stored_row(old_row)..self.stored.end,
+            gap: self.gap.as_ref().map(|gap| gap.start.max(from)..gap.end).filter(|gap| !gap.is_empty()),
+            ..self.clone()
+        }
+    }
 }
 
 impl LogCutover {
@@ -219,8 +248,8 @@ impl ImportedPast {
         self.intervals.get(index).map(|interval| &**interval)
     }
 
-    /// Whether the event at `time` lies in the interval of its `row`. The events of an exploded record may straddle a
-    /// boundary.
+    /// Whether the event at `time` lies in the interval of its `row`. With `explode`, one row has several events, and
+    /// some of them may lie outside.
     #[must_use]
     pub fn counts(&self, row: Offset, time: Timestamp) -> bool {
         self.interval_at(time).is_some_and(|interval| (interval.first_row..interval.end_row()).contains(&row))
@@ -362,15 +391,10 @@ impl ImportChange {
 
         // The old intervals that begin before the new one, cut off at its start.
         let before = old.iter_from(unchanged_count).filter(|interval| interval.from < from).map(|interval| {
-            match interval.until <= from {
-                true => Arc::clone(interval),
-                false => Arc::new(ImportInterval {
-                    until: from,
-                    stored: interval.stored.start..interval.stored_row(replaced.start),
-                    newest: interval.newest.min(newest_before),
-                    gap: interval.gap.as_ref().map(|gap| gap.start..gap.end.min(from)).filter(|gap| !gap.is_empty()),
-                    ..ImportInterval::clone(interval)
-                }),
+            if interval.until <= from {
+                Arc::clone(interval)
+            } else {
+                Arc::new(interval.part_before(from, replaced.start, newest_before))
             }
         });
 
@@ -379,21 +403,17 @@ impl ImportChange {
         let added = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
 
         // The old intervals that end after the new one, cut off at its end and renumbered.
-        let after = old.iter_from(unchanged_count).filter(|interval| interval.until > until).map(|interval| {
-            Arc::new(ImportInterval {
-                from: interval.from.max(until),
-                first_row: first_row + self.rows + interval.first_row.saturating_sub(replaced.end),
-                stored: interval.stored_row(replaced.end)..interval.stored.end,
-                gap: interval.gap.as_ref().map(|gap| gap.start.max(until)..gap.end).filter(|gap| !gap.is_empty()),
-                ..ImportInterval::clone(interval)
-            })
-        });
+        let after = old
+            .iter_from(unchanged_count)
+            .filter(|interval| interval.until > until)
+            .map(|interval| Arc::new(interval.part_from(until, replaced.end, first_row + self.rows)));
 
         // The oldest event changes only if the new rows come first.
         let oldest = match retained {
             Some(past) if first_row > 0 => past.oldest,
             _ => self.oldest,
         };
+
         let mut intervals = old.clone();
         intervals.truncate(unchanged_count);
         intervals.extend(before.chain([Arc::new(added)]).chain(after));

@@ -3,7 +3,8 @@
 //! History files are stored in one folder per day, and `name.from` is a file's first offset. A `RunDay` stands for the
 //! partition's files in one such folder, which are known only after the folder has been *listed* in the object store.
 //!
-//! Each day belongs to a *run*: the files of one source within an interval of offsets.
+//! Each day belongs to a *run*: the files of one source within an interval of offsets. Most partitions have one run. A
+//! source that is derived from another has a second run, with the other source's files from before its own start.
 
 use std::collections::VecDeque;
 
@@ -110,7 +111,8 @@ impl<'a> FileCursor<'a> {
             WalkOrder::OldestFirst => self.files.extend(day.files()),
             WalkOrder::NewestFirst => self.files.extend(day.files().rev()),
         }
-        // If this day already has a file beyond the offsets of its run, the later days of that run need no listing.
+        // A run may end at an offset. If this day already has a file beyond that end, all files of the run's later days
+        // are beyond it too.
         while self.days.front().is_some_and(|next| day.rules_out(*next)) {
             self.days.pop_front();
         }

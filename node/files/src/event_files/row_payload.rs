@@ -63,39 +63,7 @@ pub(super) fn write(
 ) -> anyhow::Result<String> {
     let mut payload = PayloadObject::default();
     for (place, value) in layout.fields.iter().zip(values) {
-        let field = place.field;
-        let unwritable = || format!("a column cannot be written to {}; {USE_RECORDS}", field.location());
-        ensure!(field.from == RecordPart::Payload, unwritable());
-        // A pattern may lack the seconds or the offset of a time.
-        ensure!(
-            field.rules.pattern.is_none() || !matches!(value, DecodedField::Time { .. }),
-            "{} has a `pattern`, but its column has timestamps; write them as texts in that pattern, or use `featuregrid import`",
-            field.location()
-        );
-
-        let (steps, cell) = match &cells[place.column] {
-            // The field is inside a JSON cell, which is copied whole.
-            TableCell::Nested(json) | TableCell::Text(json)
-                if !place.rest.is_empty() && json.starts_with(['{', '[']) =>
-            {
-                // Member names match loosely in a file, but exactly in a payload, where the value would be lost.
-                let is_found = follow_json(json, place.rest) != DecodedField::Missing;
-                ensure!(
-                    is_found || *value == DecodedField::Missing,
-                    "the column spells {} in another way; rename its members",
-                    field.location()
-                );
-                let steps_to_cell = field.path.len() - place.rest.len();
-                (&field.path[..steps_to_cell], TableCell::Nested(json.clone()))
-            }
-            // The cell that would enclose the field is null, so the payload omits the field.
-            TableCell::Null if !place.rest.is_empty() => continue,
-            _ => (&field.path[..], cell_of(place, value).with_context(unwritable)?),
-        };
-        // A path with a list index cannot be written.
-        let path: Vec<&str> = steps.iter().map(PathStep::name).collect::<Option<_>>().with_context(unwritable)?;
-        let is_inserted = payload.insert(&path, cell);
-        ensure!(is_inserted, unwritable());
+        insert_field(&mut payload, place, &cells[place.column], value)?;
     }
 
     // Keep the undeclared columns too, because later definitions may use them.
@@ -117,6 +85,49 @@ pub(super) fn write(
             bail!("rows can be written only as JSON or CSV, which is not the format of the source; {USE_RECORDS}")
         }
     }
+}
+
+/// Adds a declared field to the payload. `value` was read from `column_cell`, the row's cell in the field's column.
+fn insert_field<'a>(
+    payload: &mut PayloadObject<'a>,
+    place: &'a FieldColumn<'_>,
+    column_cell: &TableCell<'a>,
+    value: &'a DecodedField<'_>,
+) -> anyhow::Result<()> {
+    let field = place.field;
+    let unwritable = || format!("a column cannot be written to {}; {USE_RECORDS}", field.location());
+    ensure!(field.from == RecordPart::Payload, unwritable());
+    // A pattern may lack the seconds or the offset, so a time that is written in it might not read back the same.
+    ensure!(
+        field.rules.pattern.is_none() || !matches!(value, DecodedField::Time { .. }),
+        "{} has a `pattern`, but its column has timestamps; write them as texts in that pattern, or use `featuregrid import`",
+        field.location()
+    );
+
+    let is_inside_cell = !place.rest.is_empty();
+    let (steps, cell) = match column_cell {
+        // The JSON that encloses the field is copied whole, to the path of its column.
+        TableCell::Nested(json) | TableCell::Text(json) if is_inside_cell && json.starts_with(['{', '[']) => {
+            // Member names match loosely in a file, but exactly in a payload, where the value would be lost.
+            let is_found = follow_json(json, place.rest) != DecodedField::Missing;
+            ensure!(
+                is_found || *value == DecodedField::Missing,
+                "the column spells {} in another way; rename its members",
+                field.location()
+            );
+            let steps_to_cell = field.path.len() - place.rest.len();
+            (&field.path[..steps_to_cell], TableCell::Nested(json.clone()))
+        }
+        // The cell that would enclose the field is null, so the payload omits the field.
+        TableCell::Null if is_inside_cell => return Ok(()),
+        _ => (&field.path[..], cell_of(place, value).with_context(unwritable)?),
+    };
+
+    // A list index has no name, so a path with one cannot be written.
+    let path: Vec<&str> = steps.iter().map(PathStep::name).collect::<Option<_>>().with_context(unwritable)?;
+    let is_inserted = payload.insert(&path, cell);
+    ensure!(is_inserted, unwritable());
+    Ok(())
 }
 
 /// The cell to write for a value; `None` if a payload cannot represent the value.
@@ -151,6 +162,7 @@ fn csv_row(format: &CsvFormat, cells: &[(&str, TableCell<'_>)]) -> anyhow::Resul
         let found = cells.iter().find(|(name, cell)| name == column && *cell != TableCell::Null);
         let Some(text) = found.map(|(_, cell)| cell.clone().into_text()) else { return Ok(String::new()) };
         let breaks_row = text.contains(&format.delimiter) || text.contains(['\r', '\n']);
+        // An empty text is quoted to tell it from a null.
         if format.has_quotes && (breaks_row || text.is_empty() || text.contains('"')) {
             return Ok(format!("\"{}\"", text.replace('"', "\"\"")));
         }

@@ -1,7 +1,10 @@
 //! Opens and commits the redb files of the data folder so that corrupt content is never mistaken for valid data.
 //!
 //! redb has a checksum for every page, but verifies them only on request. If its latest commit is damaged, it returns
-//! to the one before, because a crash during a commit looks the same. `replace` exchanges a file for its copy.
+//! to the one before, because a crash during a commit looks the same.
+//!
+//! redb leaves deleted data in its file. To erase such data, the module `replace` copies the live entries to a new file
+//! while writers continue, and then renames the copy over the original.
 
 mod replace;
 
@@ -69,8 +72,13 @@ impl DatabaseFile {
         })
     }
 
-    /// Runs transactions that need no disk space. An I/O error closes the file, so that a later call reopens it.
+    /// Runs transactions that need no disk space.
     pub(crate) fn read<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
+        self.with_database(act)
+    }
+
+    /// Calls `act` with the open database. An I/O error closes the file, so that a later call reopens it.
+    fn with_database<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let database = self.database()?;
         let done = act(&database);
         if let Err(error @ (redb::Error::Io(_) | redb::Error::PreviousIo)) = &done {
@@ -89,8 +97,7 @@ impl DatabaseFile {
     pub(crate) fn write<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let mut writing = self.writing.lock();
         writing.sync()?;
-        // `read` does not restrict `act`, but only supplies the database and handles I/O errors.
-        let value = self.read(act)?;
+        let value = self.with_database(act)?;
         self.obstacle.clear();
         Ok(value)
     }

@@ -171,8 +171,9 @@ impl StretchReader<'_> {
         let start = first_within_limit.max(first_in_log).min(end);
         let mut next_switch_at = self.start_decoder(LogCursor { next: start, ..cursors.start }, DecoderInput::Log);
 
-        // An upper bound for the event times of the skipped records, which are those before `start`. The first record
-        // that is read tightens the bound: no earlier event is more than `max_skew` ahead of its log timestamp.
+        // The records before `start` are skipped, and `newest_skipped` bounds their event times. All of them were
+        // logged before the first record that is read, and an event time is at most `max_skew` ahead of its log
+        // timestamp. So that first record tightens the bound.
         let mut newest_skipped = cursors.end.max;
         let mut is_first = true;
         let result = past.read_log(partition, start..end, &mut |record| {
@@ -187,14 +188,7 @@ impl StretchReader<'_> {
                     DecoderInput::Log,
                 );
             }
-            // Skip the time checks for a derived log: the parent source has already accepted each record, under the
-            // rules of its time.
-            match record.raw() {
-                Some(raw) if self.bounds.source().is_derived() => {
-                    self.decode_record(&PastRecord::of_log(&RawRecord { admit: true, ..*raw }))
-                }
-                _ => self.decode_record(record),
-            }
+            self.decode_log_record(record)
         });
 
         // Events before the time `skip_before` cannot affect the value. Report a gap if a newer one may have been
@@ -214,14 +208,30 @@ impl StretchReader<'_> {
         result
     }
 
-    /// Decodes one record for the replay. Returns `Break` instead if the record is past the end of the stretch, if it
-    /// became visible after the explained read (`known_at`), or if the partition's time has advanced so far that any
-    /// further event for the value would be late (`stop_after`).
-    fn decode_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
-        if record.offset >= self.stretch.cursors.end.next
+    fn decode_log_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
+        match record.raw() {
+            // The parent has already accepted each record of a derived source, so `admit` skips the time checks.
+            Some(raw) if self.bounds.source().is_derived() => {
+                self.decode_record(&PastRecord::of_log(&RawRecord { admit: true, ..*raw }))
+            }
+            _ => self.decode_record(record),
+        }
+    }
+
+    /// Whether the scan of the partition ends before `record`. There are three reasons:
+    ///
+    /// 1. The record is past the end of the stretch.
+    /// 2. The record became visible only after the read that is being explained.
+    /// 3. The partition's time has advanced so far that any further event for the value would be late.
+    fn ends_before(&self, record: &PastRecord<'_>) -> bool {
+        record.offset >= self.stretch.cursors.end.next
             || record.visible_at.is_some_and(|time| time > self.bounds.known_at)
             || self.decoder.position().max >= self.bounds.stop_after()
-        {
+    }
+
+    /// Decodes one record for the replay, or returns `Break` if the scan ends before it.
+    fn decode_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
+        if self.ends_before(record) {
             return Ok(ControlFlow::Break(()));
         }
 

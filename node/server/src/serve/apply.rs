@@ -1,8 +1,12 @@
 //! The `Apply` call. New definitions are validated here and activated by the ownership task.
 //!
-//! `served` is the plan in force, and `target` the plan after the change. An *owner* is a team with its own objects;
-//! with `request.only`, the files replace only the objects of their owner. `losses` are warnings that a person should
-//! confirm. A *repair* is a backfill that the cluster starts by itself, and `requested_backfill` is any other.
+//! A *plan* is a compiled version of the definitions. `served` is the plan in force, and `target` the plan after the
+//! change.
+//!
+//! An *owner* is a team with its own objects. With `request.only`, the files replace only the objects of their owner.
+//!
+//! A *backfill* computes features from past events before a change takes effect. A backfill that the cluster starts by
+//! itself is a *repair*, and any other is *requested*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -164,17 +168,12 @@ impl ApplyAttempt<'_> {
             fill: FillRequest { refill: request.refill.iter().cloned().collect(), ..FillRequest::default() },
         };
 
-        // Only one backfill runs at a time, and a change cancels it. So the change must wait if the running backfill
-        // has objects outside the scope of the files' owner or of the caller.
-        let owner_scope = files.owner().map(ObjectScope::of_owner);
-        let must_wait = served.requested_backfill().is_some()
-            && owner_scope.iter().chain(define_rights.scope()).any(|scope| !is_backfill_within(served, text, scope));
-
-        // When such a backfill ends, its definitions replace the served ones. So the files count as already applied
-        // only if the backfill contains them too.
-        let survives_backfill =
-            !must_wait || served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions));
-        if survives_backfill && let Some(reply) = self.reply_if_repeated(&change, must_wait) {
+        let must_wait = self.has_foreign_backfill(&files, &define_rights);
+        // When a foreign backfill ends, its definitions replace the served ones. If these lack the files, the request
+        // has work to do even though the files are served now.
+        let will_be_undone =
+            must_wait && served.backfill().is_none_or(|backfill| !files.is_in(&backfill.request.definitions));
+        if !will_be_undone && let Some(reply) = self.reply_if_repeated(&change, must_wait) {
             return Ok(reply);
         }
         if must_wait && !request.dry_run {
@@ -192,6 +191,15 @@ impl ApplyAttempt<'_> {
 
         self.add_warnings(&mut planned, must_wait);
         carry_out(node, rights, planned, request.dry_run, deadline).await
+    }
+
+    /// Whether a *foreign* backfill is running: one with objects outside the scope of the files' owner or of the
+    /// caller. A change would cancel the running backfill, so it must wait for a foreign one.
+    fn has_foreign_backfill(self, files: &DefinitionSet, define_rights: &CallerRights<'_>) -> bool {
+        let Self { served, text, .. } = self;
+        let owner_scope = files.owner().map(ObjectScope::of_owner);
+        served.requested_backfill().is_some()
+            && owner_scope.iter().chain(define_rights.scope()).any(|scope| !is_backfill_within(served, text, scope))
     }
 
     /// Checks that the caller may define each view that the request rebuilds, and each source whose lookups it refills.
@@ -217,6 +225,7 @@ impl ApplyAttempt<'_> {
         })
     }
 
+    /// Adds to the change's `warnings`, which only inform, and to its `losses`, which a person should confirm.
     fn add_warnings(self, planned: &mut PlannedChange, must_wait: bool) {
         let Self { request, served, .. } = self;
         planned.warnings.extend(definition::deprecated_uses(&planned.target));
@@ -370,7 +379,7 @@ pub(super) async fn carry_out(
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: paused.0, ..response })
 }
 
-/// The version that is served, and the changes from there to `target`.
+/// Builds a reply that names the version in force, and lists the changes from there to `target`.
 pub(super) fn in_force(node: &Node, served: &Plan, target: &Plan) -> v1::ApplyResponse {
     let history = node.plans.history();
     let changes = if target == served { Vec::new() } else { definition::changes(served, target) };

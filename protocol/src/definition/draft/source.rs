@@ -1,8 +1,7 @@
 //! Parses a source: topic, format, fields and time settings.
 //!
-//! `slack` is how far behind the newest event a read may be evaluated. `reading` selects a version of the default rules
-//! for converting values. `require_level` reports syntax that is newer than the cluster's format level, the version
-//! that all its nodes support.
+//! `require_level` reports syntax that is newer than the cluster's *format level*, the version that all its nodes
+//! support.
 
 use super::field::{self, one_of};
 use super::{FieldDraft, SourceDraft, SourceKindDraft, format};
@@ -51,8 +50,9 @@ const UNSUPPORTED_TYPES: [&str; 4] = ["float", "bytes", "list", "map"];
 const ALLOWED_LATENESS: Span = Span::seconds(60);
 /// Default for how far an event time may be ahead of its record's timestamp.
 const MAX_SKEW: Span = Span::seconds(300);
-/// `slack` defaults to the greater of `allowed_lateness` and `max_skew`, but ignores a lateness of this length or more.
-/// Views store the whole slack at their finest time resolution, which would then need too much memory.
+/// `slack` is how far behind the newest event a read may be evaluated. By default, the slack covers `allowed_lateness`,
+/// unless that is at least this long. Views store the whole slack at their finest time resolution, so a very long one
+/// needs too much memory.
 const VERY_LATE: Span = Span::seconds(6 * 3600);
 
 pub(super) fn read(
@@ -65,14 +65,7 @@ pub(super) fn read(
     let section = YamlSection::with_keys(node, name.at, owner, &SOURCE, errors)?;
     let topic = topic(&section, errors);
     let format = format_of(&section, errors);
-
-    let reading = one_of(&section, "reading", &ReadingVersion::ALL, ReadingVersion::name, errors);
-    if let Some(reading) = &reading {
-        errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
-    }
-    // A source with `row_key` supports only version 2.
-    let default_reading = if section.get("row_key").is_some() { ReadingVersion::Two } else { ReadingVersion::One };
-    let reading = reading.unwrap_or(LocatedValue { at: name.at, value: default_reading });
+    let reading = reading_version(&section, &name, errors);
 
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
     let nulls = field::nulls(&section, errors).unwrap_or_default();
@@ -95,12 +88,7 @@ pub(super) fn read(
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
     let late_policy = one_of(&section, "late_policy", &LatePolicy::ALL, LatePolicy::name, errors);
     let late_policy = late_policy.map(|policy| policy.value).unwrap_or_default();
-    // `undated` decides what happens to a record that has no timestamp in the log.
-    let undated = one_of(&section, "undated", &UndatedPolicy::ALL, UndatedPolicy::name, errors);
-    if let Some(undated) = &undated {
-        errors.require_level(FormatLevel::TWO, undated.at, "`undated`");
-    }
-    let undated = undated.map_or(UndatedPolicy::default_of(reading.value), |policy| policy.value);
+    let undated = undated_policy(&section, reading.value, errors);
 
     let mut source = SourceDraft {
         name,
@@ -124,6 +112,30 @@ pub(super) fn read(
     super::row_key::read(&section, &mut source, text, errors);
     format::check_paths(&source, errors);
     Some(source)
+}
+
+/// Parses `reading`, which selects a version of the default rules for converting values.
+fn reading_version(
+    section: &YamlSection<'_>,
+    name: &LocatedText,
+    errors: &mut ErrorCollector,
+) -> LocatedValue<ReadingVersion> {
+    if let Some(declared) = one_of(section, "reading", &ReadingVersion::ALL, ReadingVersion::name, errors) {
+        errors.require_level(FormatLevel::TWO, declared.at, "`reading`");
+        return declared;
+    }
+    // A source with `row_key` supports only version 2.
+    let default = if section.get("row_key").is_some() { ReadingVersion::Two } else { ReadingVersion::One };
+    LocatedValue { at: name.at, value: default }
+}
+
+/// Parses `undated`, which decides what happens to a record that has no timestamp in the log.
+fn undated_policy(section: &YamlSection<'_>, reading: ReadingVersion, errors: &mut ErrorCollector) -> UndatedPolicy {
+    let Some(declared) = one_of(section, "undated", &UndatedPolicy::ALL, UndatedPolicy::name, errors) else {
+        return UndatedPolicy::default_of(reading);
+    };
+    errors.require_level(FormatLevel::TWO, declared.at, "`undated`");
+    declared.value
 }
 
 struct SourceDurations {

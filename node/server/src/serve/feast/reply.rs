@@ -1,5 +1,12 @@
 //! Encodes replies as Feast's JSON: a flat list of names and, for each, a column of values, statuses and event times.
 //!
+//! ```text
+//! {"metadata": {"feature_names": ["user_id", "spend_5m"]},
+//!  "results": [{"values": ["u1"], "statuses": ["PRESENT"], "event_timestamps": [...]},
+//!              {"values": [12.5], "statuses": ["PRESENT"], "event_timestamps": [...]}],
+//!  "status": true}
+//! ```
+//!
 //! Clients infer types from the JSON, so a count is `42` and whatever may have a fraction shows one: `42.0`. Decimals
 //! keep all their digits.
 
@@ -32,57 +39,78 @@ pub(super) fn encode(
     let row_bytes = resolved.size(WIDTH).fixed + query.entities.len() * WIDTH.value;
     let mut text = String::with_capacity(fixed_bytes + query.rows * row_bytes + variable_bytes);
 
+    write_opening(&mut text, query);
+    write_key_columns(&mut text, query);
+    for columns in resolved.columns_by_view() {
+        write_view_columns(&mut text, columns, answers, counters);
+    }
+    text.push_str("],\"status\":true}");
+    text
+}
+
+/// Writes everything before the first column, including the names of the join keys and of the features.
+fn write_opening(text: &mut String, query: &FeastQuery<'_>) {
     text.push_str("{\"metadata\":{\"feature_names\":");
-    list(&mut text, query.entities.iter().map(|(name, _)| *name), quote);
+    list(text, query.entities.iter().map(|(name, _)| *name), quote);
     // Remove the closing bracket of the JSON array, to append the feature names.
     text.pop();
-    // Each encoded name begins with a comma, which the first element of the array must not have.
+    // The feature names are already encoded, as in `,"a","b"`. An array must not begin with that comma.
     text.push_str(if query.entities.is_empty() {
         query.names.encoded.trim_start_matches(',')
     } else {
         &query.names.encoded
     });
     text.push_str("]},\"results\":[");
+}
 
-    // The join keys come first, as columns of their own.
+/// Writes a column for each join key, which repeats the JSON values of the request.
+fn write_key_columns(text: &mut String, query: &FeastQuery<'_>) {
     for (_, values) in &query.entities {
-        open_column(&mut text);
-        list(&mut text, values.iter(), |text, value| text.push_str(value));
+        open_column(text);
+        list(text, values.iter(), |text, value| text.push_str(value));
         text.push_str(",\"statuses\":");
-        list(&mut text, values.iter(), |text, _| text.push_str("\"PRESENT\""));
+        list(text, values.iter(), |text, _| text.push_str("\"PRESENT\""));
         text.push_str(",\"event_timestamps\":");
-        list(&mut text, values.iter(), |text, _| quote(text, NO_EVENT));
+        list(text, values.iter(), |text, _| quote(text, NO_EVENT));
         text.push('}');
     }
+}
 
-    for columns in resolved.columns_by_view() {
-        let rows = answers.of_view(columns[0].view);
-        let newest: Vec<Option<String>> =
-            rows.iter().map(|row| row.context.newest_event.map(format_timestamp)).collect();
-        let mut counts = [0; ValueStatus::ALL.len()];
-        for ReplyColumn { place, .. } in columns {
-            let readings = || rows.iter().map(|row| row.readings.at(*place));
-            open_column(&mut text);
-            list(&mut text, readings(), |text, reading| compact(text, reading.value));
-            text.push_str(",\"statuses\":");
-            list(&mut text, readings(), |text, reading| {
-                counts[reading.status as usize] += 1;
-                quote(text, status(&reading));
-            });
-            text.push_str(",\"event_timestamps\":");
-            list(&mut text, rows.iter().zip(&newest), |text, (row, newest)| {
-                let is_unseen =
-                    matches!(row.readings.packed(*place).status(), ValueStatus::NotFound | ValueStatus::OutOfRange);
-                let event_time = if is_unseen { None } else { newest.as_deref() };
-                quote(text, event_time.unwrap_or(NO_EVENT));
-            });
-            text.push('}');
-        }
-        feature_status::add(counters, columns[0].view, counts);
+/// Writes `columns`, which are features of one view, and counts their statuses.
+fn write_view_columns(
+    text: &mut String,
+    columns: &[ReplyColumn],
+    answers: AnswerColumns<'_>,
+    counters: &FeatureStatusCounters,
+) {
+    let view = columns[0].view;
+    let rows = answers.of_view(view);
+    // All features of a row report the time of its newest event.
+    let newest: Vec<Option<String>> = rows.iter().map(|row| row.context.newest_event.map(format_timestamp)).collect();
+
+    let mut counts = [0; ValueStatus::ALL.len()];
+    // `place` is the index of the feature among the readings of a row.
+    for ReplyColumn { place, .. } in columns {
+        let readings = || rows.iter().map(|row| row.readings.at(*place));
+        open_column(text);
+        list(text, readings(), |text, reading| compact(text, reading.value));
+
+        text.push_str(",\"statuses\":");
+        list(text, readings(), |text, reading| {
+            counts[reading.status as usize] += 1;
+            quote(text, status(&reading));
+        });
+
+        text.push_str(",\"event_timestamps\":");
+        list(text, rows.iter().zip(&newest), |text, (row, newest)| {
+            let is_unseen =
+                matches!(row.readings.packed(*place).status(), ValueStatus::NotFound | ValueStatus::OutOfRange);
+            let event_time = if is_unseen { None } else { newest.as_deref() };
+            quote(text, event_time.unwrap_or(NO_EVENT));
+        });
+        text.push('}');
     }
-
-    text.push_str("],\"status\":true}");
-    text
+    feature_status::add(counters, view, counts);
 }
 
 /// Starts a column, after a comma if another column precedes it.
@@ -127,23 +155,26 @@ fn compact(text: &mut String, compact_value: CompactValue<'_>) {
 }
 
 fn value(text: &mut String, value: &Value) {
-    let from = text.len();
     match value {
-        Value::Null => return text.push_str("null"),
-        _ if is_empty(value) => return text.push_str("null"),
+        Value::Null => text.push_str("null"),
+        _ if is_empty(value) => text.push_str("null"),
         // Beyond 64 bits, Feast only has doubles.
-        Value::Int(int) if i64::try_from(*int).is_err() => return number(text, *int as f64),
-        Value::Float(float) => return number(text, *float),
-        Value::Timestamp(at) => return quote(text, &format_timestamp(*at)),
-        Value::List(values) => return list(text, values.iter(), self::value),
+        Value::Int(int) if i64::try_from(*int).is_err() => number(text, *int as f64),
+        Value::Float(float) => number(text, *float),
+        Value::Timestamp(at) => quote(text, &format_timestamp(*at)),
+        Value::List(values) => list(text, values.iter(), self::value),
         Value::Bool(_)
         | Value::Int(_)
         | Value::Decimal { .. }
         | Value::Text(_)
         | Value::Counts(_)
-        | Value::Vector(_) => {}
+        | Value::Vector(_) => write_displayed(text, value),
     }
+}
 
+/// Writes a value whose `Display` form is JSON. A decimal without a fraction gets `.0`.
+fn write_displayed(text: &mut String, value: &Value) {
+    let from = text.len();
     // Writing to a string cannot fail.
     let _ = write!(text, "{value}");
     if matches!(value, Value::Decimal { .. }) && !text[from..].contains('.') {

@@ -1,10 +1,7 @@
 //! Parses one window, in short form (`5m`, `tumbling 5m last`) or as a map.
 //!
-//! The hop is the step in which the old end of a rolling window moves. `ttl` is the view's setting, which turns a
-//! lifetime window into a rolling window of that length. `what` names the entry in error messages.
-//!
-//! `Window::Complete` is a window that has ended. Such windows have the length `span` and end at multiples of `every`.
-//! `ago` selects the one that ended that long before the latest.
+//! `read` takes the short form apart, and `map` the map form. Both then call the function for the kind of window, such
+//! as `rolling` or `session`. In all functions, `what` names the entry in error messages.
 
 use super::{HopSetting, WindowOptions};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
@@ -70,6 +67,8 @@ impl WindowEntry {
     }
 }
 
+/// Parses an entry in either form. `hop` is the step in which the old end of a rolling window moves. `ttl` is the
+/// view's setting, which turns a lifetime window into a rolling window of that length.
 pub(super) fn read(
     node: &YamlNode,
     WindowOptions { hop, ttl, .. }: WindowOptions,
@@ -87,11 +86,11 @@ pub(super) fn read(
     // Both slices have the same words: `texts` to match keywords, and `parts` to bind arguments with their location.
     match (texts.as_slice(), parts.as_slice()) {
         (["lifetime"], _) => {
-            let written = match ttl {
+            let entry = match ttl {
                 None => WindowEntry::one(word.at, "lifetime", Window::Lifetime),
                 Some(ttl) => rolling_by(word, ttl, hop, what, errors)?,
             };
-            Some(WindowEntry { is_lifetime: true, ..written })
+            Some(WindowEntry { is_lifetime: true, ..entry })
         }
         (["tumbling", _], [_, span]) => tumbling(span, None, what, errors),
         (["tumbling", _, _], [_, span, which]) => tumbling(span, Some(which), what, errors),
@@ -236,19 +235,21 @@ fn exact(word: LocatedText, span: Span, what: &str, errors: &mut ErrorCollector)
     })
 }
 
+/// Parses a tumbling window. At 10:07, `tumbling 5m` begins at 10:05, and `tumbling 5m last` covers 10:00 to 10:05. A
+/// window that has ended, like the second, is a `Window::Complete`.
 fn tumbling(
-    word: &LocatedText,
+    span_text: &LocatedText,
     which: Option<&LocatedText>,
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
-    let span = length(word, what, errors)?;
-    let typed = &word.value;
+    let span = length(span_text, what, errors)?;
+    let typed = &span_text.value;
     if is_complete(which, what, errors)? {
         let window = Window::Complete { span, every: span, ago: Span(0) };
-        return Some(WindowEntry::one(word.at, format!("last_tumbling_{typed}"), window));
+        return Some(WindowEntry::one(span_text.at, format!("last_tumbling_{typed}"), window));
     }
-    Some(WindowEntry::one(word.at, format!("tumbling_{typed}"), Window::Tumbling { span }))
+    Some(WindowEntry::one(span_text.at, format!("tumbling_{typed}"), Window::Tumbling { span }))
 }
 
 /// Whether a word is `current`, `last` or a misspelling of them, and not a time zone.
@@ -270,16 +271,16 @@ fn is_complete(which: Option<&LocatedText>, what: &str, errors: &mut ErrorCollec
 }
 
 fn calendar(
-    word: &LocatedText,
+    unit_text: &LocatedText,
     zone_name: Option<&LocatedText>,
     which: Option<&LocatedText>,
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
-    let unit = CalendarUnit::ALL.into_iter().find(|unit| unit.name() == word.value);
+    let unit = CalendarUnit::ALL.into_iter().find(|unit| unit.name() == unit_text.value);
     if unit.is_none() {
-        let message = format!("{what}: {} is not a calendar unit", quoted(&word.value));
-        errors.add_unknown(word.at, message, &word.value, CalendarUnit::ALL.map(CalendarUnit::name));
+        let message = format!("{what}: {} is not a calendar unit", quoted(&unit_text.value));
+        errors.add_unknown(unit_text.at, message, &unit_text.value, CalendarUnit::ALL.map(CalendarUnit::name));
     }
     if let Some(zone_name) = zone_name.filter(|zone_name| zone::find(&zone_name.value).is_none()) {
         let name = &zone_name.value;
@@ -290,23 +291,23 @@ fn calendar(
     let unit = unit?;
     if !CalendarUnit::SHORT.contains(&unit) {
         // Older releases have no quarters and years.
-        errors.require_level(FormatLevel::THREE, word.at, format!("`calendar {}`", unit.name()));
+        errors.require_level(FormatLevel::THREE, unit_text.at, format!("`calendar {}`", unit.name()));
     }
     let calendar = CalendarWindow::new(unit, zone_name.map_or(UTC, |zone_name| zone_name.value.as_str()))?;
     let name = if is_complete { "last_calendar" } else { "calendar" };
-    Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
+    Some(WindowEntry::one(unit_text.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
 }
 
-/// Parses a session window. `word` is the gap of inactivity that ends a session, and `within` limits how far back
-/// events are included (the reach).
+/// Parses a session window. The *gap* is the time of inactivity that ends a session. `within` sets the *reach*, which
+/// limits how far back events are included.
 fn session(
-    word: &LocatedText,
+    gap_text: &LocatedText,
     within: Option<&LocatedText>,
     which: Option<&LocatedText>,
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
-    let gap = duration(word, what, errors);
+    let gap = duration(gap_text, what, errors);
     // An invalid `within` ends parsing only after `which` has been checked too.
     let parsed_within = within.map(|within| duration(within, what, errors));
     let is_last = is_complete(which, what, errors)?;
@@ -321,10 +322,10 @@ fn session(
             "{what}: the gap of a session must be at least {}; write, for example, 30m",
             SessionWindow::GAP_MIN
         );
-        return reject(errors, word.at, message);
+        return reject(errors, gap_text.at, message);
     }
     let Some(session) = SessionWindow::new(gap, reach).filter(|session| session.within <= limits::DURATION_MAX) else {
-        let at = within.unwrap_or(word).at;
+        let at = within.unwrap_or(gap_text).at;
         let message = match reach {
             Some(reach) if reach < gap => {
                 format!("{what}: `within` is {reach}, which is less than the gap {gap}; write a longer time")
@@ -338,7 +339,7 @@ fn session(
     };
 
     let name = if is_last { "last_session" } else { "session" };
-    Some(WindowEntry::one(word.at, format!("{name}_{}", word.value), Window::Session { session, is_last }))
+    Some(WindowEntry::one(gap_text.at, format!("{name}_{}", gap_text.value), Window::Session { session, is_last }))
 }
 
 /// Parses a window of the last `n` events. Without `within`, it reaches as far back as a lifetime window.
@@ -368,12 +369,18 @@ fn last(
     if let Some(LadderLevel { hop, span }) = reach.filter(|level| level.span < level.hop) {
         return reject(errors, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
     }
-    let written = WindowEntry::one(n.at, format!("last_{count}"), Window::LastN { n: count, within: reach });
-    Some(WindowEntry { is_lifetime: within.is_none(), ..written })
+    let entry = WindowEntry::one(n.at, format!("last_{count}"), Window::LastN { n: count, within: reach });
+    Some(WindowEntry { is_lifetime: within.is_none(), ..entry })
 }
 
-fn hopping(word: &LocatedText, every: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
-    let span = length(word, what, errors);
+/// Parses a window that ends at the latest multiple of `every`. At 10:07, `hopping 1h every 5m` covers 9:05 to 10:05.
+fn hopping(
+    span_text: &LocatedText,
+    every: &LocatedText,
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<WindowEntry> {
+    let span = length(span_text, what, errors);
     let step = length(every, what, errors);
     let span = span?;
     let step = step?;
@@ -383,11 +390,18 @@ fn hopping(word: &LocatedText, every: &LocatedText, what: &str, errors: &mut Err
         return reject(errors, every.at, message);
     }
     let window = Window::Complete { span, every: step, ago: Span(0) };
-    Some(WindowEntry::one(word.at, format!("hopping_{}", word.value), window))
+    Some(WindowEntry::one(span_text.at, format!("hopping_{}", span_text.value), window))
 }
 
-fn series(word: &LocatedText, count: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
-    let span = length(word, what, errors);
+/// Parses consecutive windows. At 10:07, `series 1h count 2` has 9:00 to 10:00, and then 8:00 to 9:00, whose `ago` is
+/// one hour.
+fn series(
+    span_text: &LocatedText,
+    count: &LocatedText,
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<WindowEntry> {
+    let span = length(span_text, what, errors);
     let most = limits::SERIES_WINDOWS_MAX;
     let Some(count) = count.value.parse::<i64>().ok().filter(|count| (1..=most).contains(count)) else {
         let text = quoted(&count.value);
@@ -397,10 +411,10 @@ fn series(word: &LocatedText, count: &LocatedText, what: &str, errors: &mut Erro
     let span = span?;
     if span.0.saturating_mul(count) > limits::DURATION_MAX.0 {
         let message = format!("{what}: {count} windows of {span} are longer than {}, the limit", limits::DURATION_MAX);
-        return reject(errors, word.at, message);
+        return reject(errors, span_text.at, message);
     }
 
     let window = |nth: i64| Window::Complete { span, every: span, ago: Span(span.0 * nth) };
     let windows = EntryWindows::Series((0..count).map(window).collect());
-    Some(WindowEntry { word: word.clone(), windows, hop_at: None, is_lifetime: false })
+    Some(WindowEntry { word: span_text.clone(), windows, hop_at: None, is_lifetime: false })
 }

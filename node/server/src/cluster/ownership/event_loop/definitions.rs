@@ -1,9 +1,12 @@
-//! The part of the ownership task that handles the control log, the numbered sequence of definition changes. This code
-//! reconciles the definitions file at startup, proposes entries for `apply` and `upgrade`, and publishes the plan of
-//! each activated entry.
+//! The part of the ownership task that handles the *control log*, the numbered sequence of definition changes. A node
+//! *proposes* an entry, which is then either aborted or *activated* (put in force). This file has three jobs:
 //!
-//! A *plan* is a compiled version of the definitions. An entry is *activated* when it comes into force. An *owner* of
-//! definitions is the team responsible for them; with `--only`, a node's files contain the objects of just one owner.
+//! 1. At startup, `reconcile_file` deals with definitions files that differ from the cluster's definitions.
+//! 2. `begin_apply` proposes an entry for the commands `apply` and `upgrade`.
+//! 3. `activated` compiles the definitions of an entry into a *plan*, and publishes it.
+//!
+//! An *owner* of definitions is the team responsible for them. With `--only`, a node's files contain the objects of
+//! just one owner.
 //!
 //! The *engine* is the state machine that runs the protocol. `controller.try_drive` passes it an input, which the
 //! engine may refuse, and `run_until` runs the event loop until a condition holds.
@@ -149,30 +152,13 @@ impl OwnershipEventLoop {
             Some(reason) => FileOutcome::Ignored(reason),
             None => self.apply_file(settings, &active, plans.format_level(), needs_restart_for_source)?,
         };
-        let reason = match outcome {
-            FileOutcome::Activated => return Ok(()),
-            FileOutcome::Deferred => {
-                self.must_backfill_file = true;
-                return Ok(());
+        match outcome {
+            FileOutcome::Activated => {}
+            FileOutcome::Deferred => self.must_backfill_file = true,
+            FileOutcome::Ignored(reason) => {
+                warn_of_ignored_file(files, &plans, last_in_force, reason, needs_restart_for_source)
             }
-            FileOutcome::Ignored(reason) => reason,
-        };
-
-        let advice = match needs_restart_for_source {
-            true => format!(
-                "to add its source, stop all nodes, edit {} (a comment is enough), and start them",
-                settings.definitions.name()
-            ),
-            false => apply_advice(files),
-        };
-        tracing::warn!(
-            file = settings.definitions.name(),
-            file_index = %last_in_force.map_or_else(|| "none".to_owned(), |index| index.0.to_string()),
-            index = plans.latest().index.0,
-            reason,
-            advice,
-            "the cluster has other definitions than this file; this node uses those of the cluster"
-        );
+        }
         Ok(())
     }
 
@@ -337,6 +323,28 @@ impl OwnershipEventLoop {
         }
         Ok(())
     }
+}
+
+fn warn_of_ignored_file(
+    files: &DefinitionSet,
+    plans: &PlanRegistry,
+    last_in_force: Option<ControlIndex>,
+    reason: &str,
+    needs_restart_for_source: bool,
+) {
+    let advice = if needs_restart_for_source {
+        format!("to add its source, stop all nodes, edit {} (a comment is enough), and start them", files.name())
+    } else {
+        apply_advice(files)
+    };
+    tracing::warn!(
+        file = files.name(),
+        file_index = %last_in_force.map_or_else(|| "none".to_owned(), |index| index.0.to_string()),
+        index = plans.latest().index.0,
+        reason,
+        advice,
+        "the cluster has other definitions than this file; this node uses those of the cluster"
+    );
 }
 
 /// Whether the files can be applied only after the node has started.

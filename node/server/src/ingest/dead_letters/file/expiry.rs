@@ -2,8 +2,11 @@
 //!
 //! An *entry* of the file holds several dead letters of one partition, and is rewritten without the expired ones.
 //!
-//! A record is *undated* if its timestamp is missing or in the future. The age of its dead letter counts from the first
-//! pass that has seen it: each pass notes the last such offset of each partition in the table `first_seen`.
+//! The age of a dead letter normally follows from its record's timestamp. If that is missing or in the future, the dead
+//! letter is *undated*, and its age counts from the first call of `expire` that has seen it.
+//!
+//! For that, `expire` leaves *notes* in the table `first_seen`, such as "the offsets before 120 in partition 3 were
+//! seen on Monday". With a retention of seven days, these offsets expire on the next Monday.
 
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,8 +80,8 @@ impl DeadLetterFile {
             undated_ends.raise(&examined.undated_ends);
 
             let Some(last) = examined.last else {
-                // The whole file is examined. `note_first_seen` also removes old notes, which a running copy of the
-                // file would miss. `delete` waits for such a copy to finish.
+                // The whole file is examined. `note_first_seen` also removes old notes, and every removal must go
+                // through `delete`.
                 let note = |database: &Database| note_first_seen(database, &undated_ends, now, limit.cutoff);
                 return self.file.delete(note).map_err(failed);
             };

@@ -1,21 +1,19 @@
-//! The stored format of a table log (`docs/internals/protocols.md`, section T, rule R1). A loader copies the rows of a
-//! table from a topic or from files into this log in the object store. The log is a chain of segments, each with
-//! records and the loader's position after them.
+//! The stored format of a *table log* (`docs/internals/protocols.md`, section T, rule R1). A *loader* copies the rows
+//! of a table from a topic or from files into this log in the object store.
+//!
+//! The log is a chain of *segments*. Each begins with a *head*, which has the segment's offsets and the loader's state
+//! after its records:
 //!
 //! ```text
-//! segment   length of the head, head in the envelope of the codec, records compressed with zstd
+//! segment   length of the head, head as `codec` encodes it, records compressed with zstd
 //! record    key, payload, number of headers, then the name and the value of each
 //! ```
 //!
-//! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0. From format
-//! level 4 on, the head is of another kind, which also has the `ledger`.
+//! Numbers are varints. Optional bytes are preceded by their length plus one, and a 0 means that they are absent.
 //!
-//! A derived log, which has the events of a parent source together with looked-up values, uses the same segments. The
-//! records keep the offsets of their parent, so each is preceded by its place: its offset, its log timestamp, and
-//! whether it bypasses the lateness check (`admit`).
-//!
-//! A table is dated if its rows have a timestamp of their own. The ledger is what the loader remembers about its loads
-//! and source files.
+//! A *derived log* uses the same segments, for the events of a parent source together with looked-up values. Each of
+//! its records is preceded by its *place* in the parent's log: its offset, its log timestamp, and whether it bypasses
+//! the lateness check (`admit`).
 
 mod ledger;
 mod version;
@@ -84,14 +82,16 @@ pub struct LoaderCursor {
     /// Whether the log has a deletion. Until then, the first load backdates its rows, so that they also answer reads of
     /// the past.
     pub has_deletion: bool,
-    /// In a dated table, some rows have already expired when the loader finds them. This is their latest expiry time.
+    /// In a *dated* table, whose rows have timestamps of their own, some rows have already expired when the loader
+    /// finds them. This is their latest expiry time.
     pub expired_until: Option<Timestamp>,
     /// The number of rows that the table retained although the topic lacks them. Set if the last comparison found that
     /// retention had removed records.
     pub retained_rows: Option<u64>,
     /// How long after their newest timestamp the last files of a dated table were loaded.
     pub arrival_delay: Option<Span>,
-    /// Stored from format level 4 on. Below that, the ledger exists only on the loader's node.
+    /// What the loader remembers about its loads and source files. From format level 4 on, `HeadWithLedger` stores this
+    /// field. Below that, the ledger exists only on the loader's node.
     #[serde(skip)]
     pub ledger: TableLedger,
 }
@@ -274,8 +274,8 @@ impl TableSegment {
         }
 
         // A table log has a record at each offset but the last. The offsets of a derived log may have gaps.
-        let is_whole = is_derived
-            || segment.records.len() as Offset == segment.head.end.saturating_sub(segment.head.first).saturating_sub(1);
+        let offset_count = segment.head.end.saturating_sub(segment.head.first);
+        let is_whole = is_derived || segment.records.len() as Offset == offset_count.saturating_sub(1);
         is_whole.then_some(segment).ok_or(CorruptState("a segment has another number of records than its head"))
     }
 

@@ -23,6 +23,9 @@
 //! offset. The minimum, the first time and the first row are encoded in reverse order (see `mirror`), so a merge always
 //! takes the larger encoding.
 //!
+//! A column's `place` tells at which word of a tile each of its statistics begins. A statistic that the column does not
+//! track has `None`.
+//!
 //! An empty cell is all zeros. The form never affects feature values or snapshots.
 
 mod basic;
@@ -148,8 +151,8 @@ impl CellShape {
         if let Some(at) = place.last {
             accumulator.last = Timestamp(unbias(cells[at]));
         }
-        accumulator.first_row = place.first_row.map(|at| decode_row(&cells[at..], true));
-        accumulator.last_row = place.last_row.map(|at| decode_row(&cells[at..], false));
+        accumulator.first_row = place.first_row.map(|at| decode_row(&cells[at..], /* is_first */ true));
+        accumulator.last_row = place.last_row.map(|at| decode_row(&cells[at..], /* is_first */ false));
 
         let weighted_sum = |at: usize| I256::from_words(pair(at + 2) as i128, pair(at) as i128);
         accumulator.weights = place.weights.map_or(I256::ZERO, weighted_sum);
@@ -194,13 +197,14 @@ impl CellShape {
         store_extreme(place.first, mirror(value.first.0));
         store_extreme(place.last, bias(value.last.0));
 
-        let rows = [(place.first_row, value.first_row, true), (place.last_row, value.last_row, false)];
-        for (at, row, is_first) in rows {
+        let mut store_row = |at: Option<usize>, row: Option<PositionedNumber>, is_first: bool| {
             if let Some(at) = at {
                 let words = row.map_or([0; ROW_WORDS], |row| row_words(row, is_first));
                 cells[at..at + ROW_WORDS].copy_from_slice(&words);
             }
-        }
+        };
+        store_row(place.first_row, value.first_row, /* is_first */ true);
+        store_row(place.last_row, value.last_row, /* is_first */ false);
 
         let squares = value.weighted_squares.as_i256();
         for (at, sum) in
@@ -215,12 +219,14 @@ impl CellShape {
     /// Merges the cells of a tile into others of the same form.
     #[inline]
     pub(crate) fn merge(&self, cells: &mut [u64], form: CellForm, other: &[u64]) {
-        self.layout(form).merge(cells, self.words(form), other);
+        let words_per_tile = self.words(form);
+        self.layout(form).merge(cells, words_per_tile, other);
     }
 
     /// Merges all `tiles` into `cells`. Each tile is a header word followed by its cells.
     pub(crate) fn merge_tiles(&self, cells: &mut [u64], form: CellForm, tiles: &[u64]) {
-        self.layout(form).merge(cells, 1 + self.words(form), tiles);
+        let words_per_tile = 1 + self.words(form);
+        self.layout(form).merge(cells, words_per_tile, tiles);
     }
 }
 
@@ -250,8 +256,8 @@ fn weight_words(sum: I256) -> [u64; WEIGHT_WORDS] {
 #[inline]
 fn row_words(PositionedNumber { ts, position, number }: PositionedNumber, is_first: bool) -> [u64; ROW_WORDS] {
     // The partition is stored plus one, so that a last row is never all zeros like an empty cell.
-    let place = [bias(ts.0), u64::from(position.partition.0) + 1, position.offset];
-    let [time, partition, offset] = if is_first { place.map(|word| !word) } else { place };
+    let sort_key = [bias(ts.0), u64::from(position.partition.0) + 1, position.offset];
+    let [time, partition, offset] = if is_first { sort_key.map(|word| !word) } else { sort_key };
     [time, partition, offset, number as u64]
 }
 

@@ -1,8 +1,12 @@
 //! Scores drift by comparing the distribution (profile) of served values with a reference, and prepares both for a bar
 //! chart.
 //!
-//! A profile has a histogram with many fine *buckets*, whose ids sort like their numbers. For scoring, buckets are
-//! grouped into a few *bins*.
+//! A profile has a histogram with many fine *buckets*. Larger values are in buckets with larger ids. The *weight* of a
+//! bucket is the number of rows that its samples represent.
+//!
+//! The score is the *population stability index* (PSI). Buckets are grouped into a few *bins*, and each bin adds `(s -
+//! r) * ln(s / r)`, where `s` and `r` are its shares of the served and of the reference rows. Equal distributions score
+//! 0.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +38,7 @@ pub fn stability_index(served: &FeatureProfile, reference: &FeatureProfile, meas
         let rows = both.map(FeatureProfile::rows);
         index = index.max(served.details.texts.stability_index(&reference.details.texts, rows));
     }
+    // Vectors are compared by their lengths (norms) and by their directions.
     if let [Some(served_norms), Some(reference_norms)] = both.map(FeatureProfile::of_norms) {
         // Only rows with a value have a direction, so its drift is weighted by their share.
         let present_share = 1.0 - served.missing_ratio()?.max(reference.missing_ratio()?);

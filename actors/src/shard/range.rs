@@ -1,9 +1,13 @@
-//! The state of one range in a shard: event ids, row counts, and a page index for each ladder. A ladder is a series of
-//! time tiles, and a page is the state of one entity in one ladder.
+//! The state of one key range in a shard: its pages, its event ids and its row counts.
 //!
-//! To *fold* a page is to merge its old rows into tiles and drop what has expired. `leaving` is working space for that.
-//! A *scan* takes a snapshot while rows still arrive, and each scan starts a new *generation*. Event ids are retained
-//! for deduplication until they fall behind a *horizon* of time and offset.
+//! A view aggregates rows into *tiles* (time slices), and a series of tiles is a *ladder*. A *page* is the state of one
+//! entity in one ladder. The pages of all ranges are stored in the shard's allocator, the *slab*. A range only has hash
+//! tables that lead from a key to the *slot* of its page in the slab.
+//!
+//! A *scan* takes a snapshot while rows still arrive. Each scan starts a new *generation*, and each page is marked with
+//! the generation of its last change. An incremental snapshot can therefore omit the unchanged pages.
+//!
+//! Event ids are retained for deduplication until they fall behind a *horizon* of time and offset.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -54,7 +58,8 @@ pub(crate) struct RangeState {
     /// Whether the range is still being restored, slice by slice.
     pub(crate) is_loading: bool,
     pub(crate) layout: Arc<PlanLayout>,
-    /// Index into the shard's frontiers, which store the positions in all partitions.
+    /// Identifies how far the range has applied each partition. Ranges at equal positions share one record of them,
+    /// called a *frontier*, and this is its index in the shard.
     pub(crate) frontier: usize,
     /// The hash table of each ladder, parallel to [`PlanLayout::shapes`]. These are unrelated to *table sources*, which
     /// hold the current row of each key.
@@ -73,14 +78,14 @@ pub(crate) struct RangeState {
     pub(crate) generation: u32,
     /// The generation in which the last row arrived.
     pub(crate) changed: u32,
-    /// The offsets at which the recent generations began.
+    /// The offsets at which the recent generations began. Unrelated to the `mark` of a page.
     pub(crate) marks: GenerationStarts,
-    /// Where the last full snapshot began, as long as one delta can describe all changes since then.
+    /// Where the last full snapshot began, as long as one incremental snapshot can describe all changes since then.
     pub(crate) base: Option<BaseStart>,
     pub(crate) scan: Option<Box<SnapshotScan>>,
-    /// Not part of the canonical state: replicas may sample different rows.
+    /// The busiest keys. Replicas may differ in this field, because they sample different rows.
     pub(crate) hot_keys: HotKeyTracker,
-    /// Live rows that are buffered until a backfill catches up. Not part of the canonical state.
+    /// Live rows that are buffered until a backfill catches up. Replicas may differ in this field too.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
     /// For each generation and table source: the event time at which its first tombstone (deleted row) expires. An
     /// incremental snapshot cannot remove a page. So if a tombstone expires before a snapshot has stored it, the next
@@ -192,6 +197,9 @@ impl RangeState {
     }
 
     /// Applies a row to its key's page in `ladder`. `hint` comes from [`bucket_hint`].
+    ///
+    /// The page may also be *folded*: its old rows are merged into tiles, and expired data is dropped. `bounds` has the
+    /// times that decide what is old, and `leaving` is working space.
     #[inline]
     pub(crate) fn apply_row(
         &mut self,
@@ -214,8 +222,10 @@ impl RangeState {
             scan.before_change(ladder, &self.layout, entry, slab);
         }
         entry.mark = mark;
+
         // If the source's rows can change, the incoming row may be a *retraction*, which subtracts an earlier version.
         if shape.has_retractions {
+            // `lend` borrows the page's memory, and updates the slot if the page has to move.
             return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
         }
 
@@ -304,8 +314,8 @@ pub(crate) fn find(
     table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key))
 }
 
-/// A hint for [`find_or_create`], found without loading an entry: the first bucket whose tag matches is nearly always
-/// the right one.
+/// Guesses the bucket of a key's page for [`find_or_create`], without loading an entry. The table stores a few bits of
+/// each hash apart from the entries, and the first bucket that matches in these is nearly always right.
 #[inline]
 pub(crate) fn bucket_hint(table: &PageTable, hash: KeyHash) -> Option<usize> {
     table.find_bucket_index(spread(hash.0), |_| true)

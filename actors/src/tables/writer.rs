@@ -1,9 +1,9 @@
 //! Collects records, and appends them to the table log in segments (`docs/internals/protocols.md`, section T, rules R1
 //! and R2).
 //!
-//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. A
-//! table can be read only after the end of its *first load*. A *staged* load runs under definitions that are not served
-//! yet.
+//! A *loader* copies a table's source to the *table log* in the object store, from which all nodes build the table. A
+//! *load* is one pass up to the end of the source. A table can be read only after its first load has ended. A load is
+//! *staged* if it runs for a backfill, under definitions that are not served yet.
 //!
 //! For a source with `row_key`, records are *linked* before they are written: each gets the version of its row that it
 //! replaces, so that aggregates can subtract that version. Linking is done in batches, so a record moves from
@@ -43,11 +43,12 @@ pub(super) struct SegmentWriter<'a, P> {
 
 impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
     pub(super) fn new(ports: &'a P, loader: &'a mut TableLoader) -> Self {
+        // The stage header, like the loader's ledger, needs format level 4.
+        let supports_stage_header = loader.has_ledger();
         Self {
             ports,
             cursor: loader.head.cursor.clone(),
-            // `has_ledger` tests for format level 4, from which on all nodes understand this header.
-            stage: loader.staging.filter(|_| loader.has_ledger()).map(|staging| staging.index.0.to_string()),
+            stage: loader.staging.filter(|_| supports_stage_header).map(|staging| staging.index.0.to_string()),
             may_end_first_load: loader.staging.is_none_or(|staging| !staging.is_served),
             linker: loader.source_plan().row_key().map(|_| RowLinker::new(loader.head.end)),
             unlinked: Vec::new(),
@@ -70,7 +71,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         }
         // Linking changes the size, so check it again.
         if !self.records.is_empty() && is_full(self) {
-            self.append(false)?;
+            self.append(/* ends_load */ false)?;
         }
 
         self.bytes += record.bytes();
@@ -93,7 +94,11 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
     pub(super) fn finish(mut self) -> Result<(), LoadError> {
         self.link()?;
         let is_new = !self.records.is_empty() || self.cursor != self.head.cursor;
-        if is_new || self.lacks_first_load() { self.append(true) } else { Ok(()) }
+        if is_new || self.lacks_first_load() {
+            self.append(/* ends_load */ true)
+        } else {
+            Ok(())
+        }
     }
 
     /// Like [`Self::finish`], but if only the cursor has changed, updates it in memory without writing a segment.
@@ -109,7 +114,11 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
     /// Appends the records without ending a load. If there are none, changes to the cursor are discarded.
     pub(super) fn flush(mut self) -> Result<(), LoadError> {
         self.link()?;
-        if self.records.is_empty() { Ok(()) } else { self.append(false) }
+        if self.records.is_empty() {
+            Ok(())
+        } else {
+            self.append(/* ends_load */ false)
+        }
     }
 
     /// Whether this load must still record the end of the first load, if necessary in a segment without records.
@@ -129,7 +138,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         self.bytes = 0;
 
         let mut first = self.head.end;
-        // The loop repeats only under a deliberate bug.
+        // In production this loop runs a single time. The deliberate bug retries after another loader's segment.
         loop {
             // A segment is named by its first offset. The extra offset gives even an empty one a name of its own.
             let end = first + segment.records.len() as u64 + 1;
@@ -140,6 +149,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             if ends_load && let Some(stage) = &mut self.cursor.ledger.stage {
                 stage.end.get_or_insert(end);
             }
+
             segment.head = SegmentHead { first, end, load_time, cursor: self.cursor.clone() };
             // `Some` means that another loader has already written a segment of this name.
             match self.ports.append(&segment)? {

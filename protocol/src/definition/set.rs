@@ -199,15 +199,21 @@ impl DefinitionSet {
 
     fn compile(&self, compiler: EntryCompiler<'_>) -> Result<Plan, DefinitionErrors> {
         let compiled = compiler.compile(&self.text, &self.name);
-        if compiled.is_ok() {
-            return compiled;
+        if compiled.is_err()
+            && let Some(merged) = &self.merged
+        {
+            // The errors point into the stored text, which the user has never seen. Prefer errors in the user's files.
+            self.check_original_files(compiler, merged)?;
         }
-        let Some(merged) = &self.merged else { return compiled };
+        compiled
+    }
 
-        // Compile the merged tree too, so that the errors point into the original files.
+    /// Compiles the merged YAML tree only for its errors, which point into the original files.
+    fn check_original_files(&self, compiler: EntryCompiler<'_>, merged: &MergedFiles) -> Result<(), DefinitionErrors> {
         let mut errors = ErrorCollector::at_level(compiler.level);
         errors.files.clone_from(&merged.starts);
         compiler.compile_tree(&merged.root, &SourceText::new(&merged.text), &mut errors);
+
         let has_owners = objects::all(&merged.root).any(|object| !object.owner().is_empty());
         if merged.root.member("project").is_none() && has_owners {
             errors.add(
@@ -224,9 +230,7 @@ impl DefinitionSet {
             }
             errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
         }
-        // `check` fails if any errors were collected above. Otherwise, return those of the stored text.
-        merged.check(errors, &self.name)?;
-        compiled
+        merged.check(errors, &self.name)
     }
 }
 

@@ -1,12 +1,14 @@
-//! Plans fills: which lookups of past events a backfill computes before it reads a derived source
-//! (docs/internals/protocols.md, section L, rule R11).
+//! Decides which lookups of past events a backfill must compute (docs/internals/protocols.md, section L, rule R11).
 //!
-//! A derived source adds looked-up values, its inputs, to the events of a parent source. A value that could not be
-//! looked up exactly is marked, and a repair is an automatic backfill that recomputes the marked values.
+//! A *derived source* adds looked-up values, its *inputs*, to the events of a parent source. For example, each payment
+//! gets the country of its merchant. A *fill* computes such values for past events, before the backfill reads them. A
+//! value needs a fill in three cases:
 //!
-//! A looked-up value must be computed if it is new in the definitions, or if it is outdated because the backfill
-//! changes the view that it was read from. Changes propagate to lookups whose keys use an outdated value, and to
-//! derived sources that look up the views of a changed source.
+//! - The value is new in the definitions.
+//! - The value is *outdated*, because the backfill changes the view that it was read from.
+//! - The value is *marked*, because its lookup was not exact. A *repair* is an automatic backfill for this case.
+//!
+//! An outdated value also outdates the lookups that use it as a key, and the lookups in views of its source.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,14 +37,14 @@ impl FillPlan {
     /// Plans the fills of the backfill that leads from `served` to `target`.
     #[must_use]
     pub fn all(served: &Plan, target: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId, Self> {
-        let mut change = PastChange { served, target, request, times: imported_times(served, request) };
+        let mut change = PastChange { served, target, request, changed_times: imported_times(served, request) };
         let mut fills = BTreeMap::new();
         for source in target.derivations().derived_sources() {
             let Some(derived) = target.sources.derived(source) else { continue };
             let fill = change.fill(source, derived);
             if let Some(times) = fill.times() {
                 // The events of this source change too, which affects the derived sources that are visited later.
-                change.times.insert(source, times);
+                change.changed_times.insert(source, times);
             }
 
             // Even a fill with nothing to recompute has work, because it supplies the absent and marked values.
@@ -69,7 +71,7 @@ struct PastChange<'a> {
     target: &'a Plan,
     request: &'a BackfillRequest,
     /// The times of the events that change, for each source visited so far.
-    times: BTreeMap<SourceId, Range<Timestamp>>,
+    changed_times: BTreeMap<SourceId, Range<Timestamp>>,
 }
 
 impl PastChange<'_> {
@@ -84,7 +86,7 @@ impl PastChange<'_> {
     fn fill(&self, source: SourceId, derived: &DerivedPlan) -> FillPlan {
         let reusable = self.reusable_definition(source);
 
-        let mut fill = FillPlan { imported: self.times.get(&derived.parent).cloned(), ..FillPlan::default() };
+        let mut fill = FillPlan { imported: self.changed_times.get(&derived.parent).cloned(), ..FillPlan::default() };
         for input in &derived.inputs {
             // A value is outdated wherever its view changes, or an earlier input that its lookup needs is outdated.
             let needed_ids = derived.needs(input.lookup).into_iter().map(|index| derived.inputs[index].id);
@@ -115,7 +117,7 @@ impl PastChange<'_> {
         if self.request.import.is_some() {
             // A changed event affects lookups until it has left all windows (`whole_after`). Lookups up to `wait`
             // before it are affected too, because a miss is repeated that much later.
-            let changed = self.times.get(&view.source)?;
+            let changed = self.changed_times.get(&view.source)?;
             let end = features.map(|feature| feature.whole_after(changed.end)).max()?;
             let start = changed.start - derived.lookups[input.lookup].wait;
             return Some(start..end);
@@ -124,7 +126,8 @@ impl PastChange<'_> {
         // A feature is rebuilt if its column of aggregates begins with this backfill.
         let is_rebuilt =
             features.any(|feature| view.ladders[feature.ladder].columns[feature.column].since == self.target.index);
-        // A repair changes only values that were flagged. Lookups of such values are marked, and so recomputed anyway.
+        // A repair rebuilds features too, but changes only the feature values that were flagged as not exact. A lookup
+        // that has read such a value is marked, so every fill computes it anyway.
         let is_repair = !self.request.fill.repair.is_empty();
         if is_rebuilt && !is_repair { Some(ALL_TIME) } else { None }
     }

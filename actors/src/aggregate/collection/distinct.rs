@@ -1,5 +1,8 @@
 //! Distinct counting: an exact set of hashes up to a limit, then a HyperLogLog.
 //!
+//! A HyperLogLog has a fixed number of one-byte *registers*. Each hash selects a register and has a *rank*, and the
+//! register remembers the highest rank. High ranks are rare, so they indicate many distinct values.
+//!
 //! Registers and estimate: Ertl, New cardinality estimation algorithms for HyperLogLog sketches (arXiv:1702.01284),
 //! algorithm 6 with the functions sigma and tau; it needs no correction for small or large counts.
 
@@ -39,6 +42,7 @@ impl DistinctSketch {
                 let Err(at) = hashes.binary_search(&hash) else { return };
                 if hashes.len() < self.limit as usize {
                     hashes.insert(at, hash);
+                    // A growing vector doubles its capacity, but room beyond the limit would never be used.
                     hashes.shrink_to(self.limit as usize);
                 } else {
                     self.form = Self::approximate(hashes.iter().chain([&hash]));
@@ -64,8 +68,7 @@ impl DistinctSketch {
                 self.merge(&smaller);
             }
             (SketchForm::Exact(hashes), SketchForm::Exact(others)) => {
-                // A set union: a hash is its own key, and there is nothing to combine for a duplicate.
-                merge_sorted(hashes, others.iter().map(|hash| (*hash, ())), |hash| *hash, |hash, ()| hash, |_, ()| {});
+                add_hashes(hashes, others);
                 if hashes.len() > self.limit as usize {
                     self.form = Self::approximate(hashes.iter());
                 } else {
@@ -161,6 +164,17 @@ impl DistinctSketch {
             _ => Err(CorruptState("a flag is not 0 or 1")),
         }
     }
+}
+
+/// Makes `hashes` the union of two ascending sets.
+#[inline]
+fn add_hashes(hashes: &mut Vec<u64>, others: &[u64]) {
+    // `merge_sorted` merges key-value pairs. A hash is a key without a value.
+    let pairs = others.iter().map(|hash| (*hash, ()));
+    let key_of = |hash: &u64| *hash;
+    let new_item = |hash: u64, (): ()| hash;
+    let ignore_duplicate = |_: &mut u64, (): ()| {};
+    merge_sorted(hashes, pairs, key_of, new_item, ignore_duplicate);
 }
 
 /// Adds a hash to the HyperLogLog: raises the register that the hash selects to at least the hash's rank.

@@ -46,8 +46,8 @@ pub(in crate::decode) struct SchemaDecoder {
     /// The schemas that the definitions supply for specific ids, which take precedence over loaded ones.
     overrides: BTreeMap<SchemaId, BoundSchema>,
     loaded: BTreeMap<SchemaId, BoundSchema>,
-    /// The id of the latest schema to be used for the first time. This field and `is_new` need interior mutability,
-    /// because `decode` updates them through a shared reference.
+    /// The id that `new_schema` reports while `is_new` is set. Both fields need interior mutability, because `decode`
+    /// updates them through a shared reference.
     new_id: Mutex<Option<SchemaId>>,
     /// Whether the last payload was the first to use its schema.
     is_new: AtomicBool,
@@ -70,13 +70,12 @@ struct BoundSchema {
 
 impl SchemaDecoder {
     pub(super) fn new(source: &SourcePlan, format: &BinaryFormat, payload: PathTree) -> Self {
+        // With a fixed schema, records have no ids, so keys are not decoded here.
+        let has_schema_ids = format.schema.is_none();
         // A whole key with an `encoding` is plain bytes, even if it begins like a schema id.
-        let is_in_key = |field: &FieldPlan| {
-            let is_plain = field.path.is_empty() && field.rules.encoding.is_some();
-            // With a fixed schema, records have no ids, so keys are not decoded here.
-            field.from == RecordPart::Key && !is_plain && format.schema.is_none()
-        };
-        let in_key = || source.extracted_fields().enumerate().filter(|(_, field)| is_in_key(field));
+        let is_plain = |field: &FieldPlan| field.path.is_empty() && field.rules.encoding.is_some();
+        let needs_key_schema = |field: &FieldPlan| has_schema_ids && field.from == RecordPart::Key && !is_plain(field);
+        let key_fields = || source.extracted_fields().enumerate().filter(|(_, field)| needs_key_schema(field));
         // Whether a path may continue inside a string that holds JSON.
         let follows_json = source.reading == ReadingVersion::Two;
 
@@ -87,8 +86,8 @@ impl SchemaDecoder {
             is_table: source.has_table_log(),
             prefix_id: format.prefix_id,
             payload,
-            key: PathTree::new(in_key(), /* explode */ None, follows_json),
-            key_slots: in_key().map(|(slot, _)| slot).collect(),
+            key: PathTree::new(key_fields(), /* explode */ None, follows_json),
+            key_slots: key_fields().map(|(slot, _)| slot).collect(),
             fixed: None,
             overrides: BTreeMap::new(),
             loaded: BTreeMap::new(),

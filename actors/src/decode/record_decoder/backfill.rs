@@ -12,8 +12,10 @@
 //! history or import    of_prepared_views    rows of prepared views               none; all records are events
 //! ```
 //!
-//! Rows and counters collect in an open *chunk*, until `cut` ends it. A *doubt* is an event that an approximate lookup
-//! may have assigned to the wrong entity.
+//! A decoder collects rows and counters in an open *chunk*, until `cut` ends it.
+//!
+//! A *doubt* is an event that an approximate lookup may have assigned to the wrong entity. Until the cut, the chunk's
+//! map `deltas.views` counts only doubts. `cut` then adds the row counts of the views to the same map.
 
 use std::sync::Arc;
 
@@ -76,17 +78,17 @@ impl RecordDecoder {
 
         // The other decoder sees only some records, so it cannot track the partition's maximum event time itself.
         prepared.chunk.position.max = max_before;
+
         // Lend the open batch to the other decoder, so that the rows of both end up in one chunk.
         std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
         // `admit` skips the lateness check, which this decoder has already made.
         prepared.record(&RawRecord { admit: true, ..*record });
-        // Move the other decoder's doubts to this chunk. The map `deltas.views` has two uses: doubts are counted in it
-        // as they occur, and `cut` adds the views' row counts. The other decoder is never cut, so its map has only
-        // doubts.
+        std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
+
+        // The other decoder is never cut, so its doubts must be reported with this chunk.
         for (id, doubts) in std::mem::take(&mut prepared.chunk.open.deltas.views) {
             self.chunk.open.deltas.views.entry(id).or_default().rows += doubts.rows;
         }
-        std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
     }
 
     /// Skips records that cannot be read, and of which only the maximum event time is known.
@@ -95,8 +97,8 @@ impl RecordDecoder {
         self.chunk.position.max = self.chunk.position.max.max(cursor.max);
     }
 
-    /// Takes the doubt counters of a decoder for the history or an import. A decoder with a second one returns none.
-    /// Call this before `cut`, which adds row counts to the same map.
+    /// Takes the doubt counters of a decoder for the history or an import. In the other two arrangements, the result is
+    /// empty. Call this before `cut`.
     pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
         let mut doubts = PartitionCounters::default();
         if self.prepared.is_none() {

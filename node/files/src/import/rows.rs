@@ -144,7 +144,7 @@ impl<'p> RowChecker<'p> {
 
     /// Decodes and counts one row, and passes it to the sorter if it has an event in the imported interval.
     fn add(&mut self, imported: &ImportedRow<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let Self { trial, counts, options: ImportOptions { from, until, skip_invalid, .. }, .. } = self;
+        let Self { trial, counts, options: ImportOptions { skip_invalid, .. }, .. } = self;
         let encoded = imported.encode()?;
         trial.times.clear();
         // Decoding fills `trial.times` and `trial.problem`. The row's time is not known yet, so `MIN` is a placeholder.
@@ -163,7 +163,13 @@ impl<'p> RowChecker<'p> {
             counts.invalid += 1;
             return Ok(());
         }
+        self.add_valid(&encoded)
+    }
 
+    /// Counts the valid row that `trial` has just decoded, and passes it to the sorter unless all its events are
+    /// outside the imported interval.
+    fn add_valid(&mut self, encoded: &[u8]) -> anyhow::Result<()> {
+        let Self { trial, counts, options: ImportOptions { from, until, .. }, .. } = self;
         for &time in &trial.times {
             let (oldest, newest) = counts.times.unwrap_or((time, time));
             counts.times = Some((oldest.min(time), newest.max(time)));
@@ -182,7 +188,7 @@ impl<'p> RowChecker<'p> {
         counts.oldest = inside.chain(counts.oldest).min();
         counts.imported += 1;
         counts.last_hour += u64::from(time >= *until - Span::seconds(3600));
-        self.sorter.push(time, &encoded).context(NO_SPACE)
+        self.sorter.push(time, encoded).context(NO_SPACE)
     }
 
     /// Rejects a repeated event id if the source explodes a record into several events that share its id. Each row of a
@@ -247,23 +253,23 @@ impl TrialDecoder<'_> {
     fn judge(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>, location: RowOfBlock<'_>) {
         let Some(outcome) = outcome else { return };
         self.report.record(&self.decoder, record, outcome, || location.at.to_string());
-        self.problem = match outcome {
-            // `Dead` means that the row would become a dead letter. A row that has passed the time checks and is only
-            // rejected by a view still counts as accepted, and takes the next arm.
-            RecordOutcome::Dead(_) if !outcome.is_accepted() => self
-                .decoder
-                .explainer()
-                .explain(record, outcome)
-                .map(InputQuotation::reveal)
-                .or(Some("it is invalid".to_owned())),
-            _ => self.times.iter().find_map(|time| {
-                let when = epoch::implausibility(*time)?;
-                self.decoder
-                    .explainer()
-                    .explain_implausible_time()
-                    .or_else(|| Some(format!("its time is {time}, {when}")))
-            }),
+
+        // `Dead` means that the row would become a dead letter. Such a row is still accepted if it has passed the time
+        // checks and only a view rejects it.
+        let is_invalid = matches!(outcome, RecordOutcome::Dead(_)) && !outcome.is_accepted();
+        self.problem = if is_invalid {
+            let explanation = self.decoder.explainer().explain(record, outcome);
+            Some(explanation.map_or_else(|| "it is invalid".to_owned(), InputQuotation::reveal))
+        } else {
+            self.implausible_time()
         };
+    }
+
+    /// Describes the first implausible event time of the last row, if there is one.
+    fn implausible_time(&self) -> Option<String> {
+        let (time, when) = self.times.iter().find_map(|time| Some((time, epoch::implausibility(*time)?)))?;
+        let explanation = self.decoder.explainer().explain_implausible_time();
+        Some(explanation.unwrap_or_else(|| format!("its time is {time}, {when}")))
     }
 }
 

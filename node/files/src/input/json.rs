@@ -175,12 +175,15 @@ struct ValueScanner {
 }
 
 impl ValueScanner {
+    /// The index after the value, or `None` if the value continues beyond `bytes`.
     fn find_end(&mut self, bytes: &[u8]) -> Option<usize> {
         for (at, byte) in bytes.iter().enumerate() {
+            if self.in_string {
+                self.advance_in_string(*byte);
+                continue;
+            }
             match byte {
-                _ if self.escaped => self.escaped = false,
-                b'"' => self.in_string = !self.in_string,
-                _ if self.in_string => self.escaped = *byte == b'\\',
+                b'"' => self.in_string = true,
                 // A scalar ends before a delimiter, and an object or array after its closing bracket.
                 b',' | b']' | b'}' | b' ' | b'\r' | b'\n' if self.depth == 0 => return Some(at),
                 b']' | b'}' if self.depth == 1 => return Some(at + 1),
@@ -190,6 +193,17 @@ impl ValueScanner {
             }
         }
         None
+    }
+
+    #[inline]
+    fn advance_in_string(&mut self, byte: u8) {
+        if self.escaped {
+            self.escaped = false;
+        } else if byte == b'"' {
+            self.in_string = false;
+        } else {
+            self.escaped = byte == b'\\';
+        }
     }
 }
 

@@ -216,7 +216,7 @@ impl SettingsMerger {
         let value = if text.is_empty() { None } else { Some(text) };
         let place = format!("environment {name}: ");
 
-        // `key` is in lower case, so the second condition refuses a variable that is spelled in the wrong case.
+        // The second condition refuses a variable in the wrong case, such as `FEATUREGRID_node__ranges`.
         if let Some(setting) = SettingSpec::of(&key)
             && setting.variable() == name
         {
@@ -264,10 +264,12 @@ impl SettingsMerger {
             return self.errors.push(format!("{place}there is no setting `{name}`; a connection has the keys {keys}"));
         };
 
-        match value.as_deref().map(|value| kind.check(value)) {
-            Some(Err(why)) => self.errors.push(format!("{place}{name}: {why}")),
-            _ => drop(self.connections.insert(name, SettingValue { value, origin, kind })),
+        if let Some(text) = &value
+            && let Err(why) = kind.check(text)
+        {
+            return self.errors.push(format!("{place}{name}: {why}"));
         }
+        self.connections.insert(name, SettingValue { value, origin, kind });
     }
 
     fn insert_kafka(&mut self, name: &str, value: String, origin: SettingOrigin) {
@@ -275,8 +277,8 @@ impl SettingsMerger {
         self.kafka.insert(name.to_owned(), SettingValue { value: Some(value), origin, kind });
     }
 
-    /// Validates and stores a value. `line` is the quoted line of the file that follows an error message, and is empty
-    /// if there is nothing to quote.
+    /// Validates and stores a value. An error message is `place`, the reason, and then `line`: the text of the
+    /// offending line in the file, or nothing if there is none to quote.
     fn put_setting(
         &mut self,
         setting: &SettingSpec,

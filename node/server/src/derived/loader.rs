@@ -3,8 +3,8 @@
 //! mirrors one of the parent, called its *root partition*.
 //!
 //! Each step reads new records of the parent source, makes their lookups in one *round*, and appends the enriched
-//! records to the object store as a *segment* when one is due. `DerivedLoader` buffers the records and makes the
-//! decisions.
+//! records to the object store as a *segment* when one is due. The thread does the I/O. The *loader*, a
+//! `DerivedLoader`, buffers the records and makes the decisions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ use crate::services::NodeServices;
 /// Lookups are made at least this often, regardless of the segment interval `every`. A lookup is made for its event's
 /// time, and a view can answer exactly only for recent times.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a loader without work looks for records.
+/// How often a thread without work looks for records.
 const IDLE_INTERVAL: Duration = Duration::from_millis(25);
 /// How long steps must fail before that is reported. Longer than a failover, so that only lasting failures are shown.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -48,11 +48,11 @@ struct LoaderThread<'a> {
     parent: ParentReader<'a>,
     /// The partitions that this node is loading.
     partitions: Vec<PartitionId>,
-    /// The unfinished round of lookups. A failed round is resumed, because a new one would wait for ever newer log
-    /// ends.
+    /// The unfinished round of lookups. A round waits until the looked-up views have reached the ends of their logs. A
+    /// failed round is resumed, because each new one would wait for later ends, and might never finish.
     round: Option<LookupRound>,
     /// Whether file-backed tables must be reloaded before the next lookups, because they may have changed while this
-    /// loader was not running.
+    /// thread was not making lookups.
     must_reload_files: bool,
     /// The beginning of the last round that has written a segment.
     written: Option<Instant>,
@@ -93,11 +93,12 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, cancellation: &Thread
                 let status = if thread.partitions.is_empty() { None } else { Some(Ok(())) };
                 node.report(&thread.name, TaskKind::DerivedLoader, status);
             }
+            // Steps also fail while a derived source that this one looks up is behind, so allow for its normal lag.
             Err(error) if last_success.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
                 thread.must_reload_files = true;
                 let help = "no event is lost meanwhile; see `featuregrid tables`";
                 obstacle.report(format!("the lookups of `{}`: {error}", thread.name), help);
-                // The loader retries after every kind of error, so its published state is always `waiting`.
+                // The thread retries after every kind of error, so its published state is always `waiting`.
                 let status = LoadError::Waiting(error.to_string());
                 node.report(&thread.name, TaskKind::DerivedLoader, Some(Err(status)));
             }
@@ -118,8 +119,7 @@ fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
 }
 
 impl LoaderThread<'_> {
-    /// Reads, looks up and writes once. Returns the pause before the next step, or the reason why the loader cannot
-    /// continue.
+    /// Reads, looks up and writes once. Returns the pause before the next step.
     fn step(&mut self) -> Result<Duration, ClassifiedError> {
         let began = Instant::now();
         self.follow_cluster()?;
@@ -136,13 +136,7 @@ impl LoaderThread<'_> {
         // that the records before it are still written.
         let read_result =
             if self.round.is_none() { self.parent.read(&mut self.loader, &self.partitions) } else { Ok(()) };
-        let round = self.round.get_or_insert_with(|| LookupRound::new(self.must_reload_files));
-        self.services.runtime.block_on(round.complete(self.node, &mut self.loader))?;
-        // A round in which no lookup was due has not reloaded the files either.
-        if round.has_read() {
-            self.must_reload_files = false;
-        }
-        self.round = None;
+        self.complete_round()?;
 
         let segment_interval = every(self.loader.plan(), self.source);
         let is_full = self.loader.bytes() >= SEGMENT_BYTES.min(self.node.buffer_bytes);
@@ -160,6 +154,18 @@ impl LoaderThread<'_> {
         } else {
             segment_interval.min(ROUND_INTERVAL).saturating_sub(began.elapsed())
         })
+    }
+
+    /// Makes the lookups that are due. After an error, the round stays in `self.round` for the next step.
+    fn complete_round(&mut self) -> Result<(), ClassifiedError> {
+        let round = self.round.get_or_insert_with(|| LookupRound::new(self.must_reload_files));
+        self.services.runtime.block_on(round.complete(self.node, &mut self.loader))?;
+        // A round in which no lookup was due has not reloaded the files either.
+        if round.has_read() {
+            self.must_reload_files = false;
+        }
+        self.round = None;
+        Ok(())
     }
 
     /// Whether the loader has read beyond the end of the stored log in any partition.
@@ -181,7 +187,7 @@ impl LoaderThread<'_> {
 
         let plan = Arc::clone(self.loader.plan());
         let mut assigned = progress.partitions_of(self.source);
-        // The log must have answered since the node started, and the source must still be declared.
+        // `rebuild` begins when the brokers first answer this node. The source must also still be declared.
         let is_running = progress.rebuild.has_begun() && plan.derivations().declaring(self.source).next().is_some();
         assigned.retain(|partition| {
             let parent = plan.sources.root_partition(*partition);

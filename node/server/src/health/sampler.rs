@@ -152,19 +152,14 @@ impl ReadSampler {
             let Some((rows, weight)) = self.pick(view, answers.len()) else { continue };
 
             let sampled = || rows.clone().map(|row| &answers[row]);
+            let mut columns = Vec::new();
             // `place` is a feature's index in the selection and in each answer. `result` is its index in the view.
-            let column = |(place, result): (usize, &usize)| {
-                let values = sampled().map(|answer| {
-                    let reading = answer.readings.at(place);
-                    let flags = encode::flags(reading, answer.context.edge) as u8;
-                    SampledValue { measured: MeasuredValue::of(reading.value), status: reading.status, flags }
-                });
-                (Some(*result), values.collect())
-            };
-            let is_requested =
-                |result: usize| requested.iter().any(|wanted| wanted.view == view && wanted.result == result);
-            let results = selection.results.iter().enumerate().filter(|(_, result)| is_requested(**result));
-            let mut columns: Vec<_> = results.map(column).collect();
+            for (place, &result) in selection.results.iter().enumerate() {
+                if requested.contains(&ServiceResult { view, result }) {
+                    let values = sampled().map(|answer| sampled_value(answer, place)).collect();
+                    columns.push((Some(result), values));
+                }
+            }
 
             // A row's `token` has the log offsets at which it was read. All rows of a read have nearly the same
             // offsets, so the first row's staleness is used for all.
@@ -216,6 +211,12 @@ impl ReadSampler {
             );
         }
     }
+}
+
+fn sampled_value(answer: &ViewAnswer<'_>, place: usize) -> SampledValue {
+    let reading = answer.readings.at(place);
+    let flags = encode::flags(reading, answer.context.edge) as u8;
+    SampledValue { measured: MeasuredValue::of(reading.value), status: reading.status, flags }
 }
 
 #[cfg(test)]

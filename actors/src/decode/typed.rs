@@ -51,7 +51,8 @@ impl<'r> RecordCells<'r> {
         cells
     }
 
-    /// Converts the required cells that are not loaded yet. A value of the wrong type becomes a bad cell.
+    /// Converts the required cells that are not loaded yet. A value of the wrong type becomes a bad cell, and the
+    /// result is then an error with the field's `on_error` policy.
     pub(super) fn load(
         &mut self,
         needs: &RequiredCells,
@@ -119,7 +120,8 @@ impl<'r> RecordCells<'r> {
                 self.faults.add(slot, FaultKind::OutOfRange(domain.into()), event.fields);
                 return Some(ExpressionCell::Bad);
             }
-            ParsedNumber::NotANumber => return field.is_null(&declaration.rules).then_some(ExpressionCell::Null),
+            ParsedNumber::NotANumber if field.is_null(&declaration.rules) => return Some(ExpressionCell::Null),
+            ParsedNumber::NotANumber => return None,
         };
 
         // Rounding to a declared type is expected, and only counted. Rounding to the default type is a fault.

@@ -17,8 +17,8 @@ use super::{ExpressionCell, ExpressionInputs, ExpressionRow, logic};
 /// A disjunction or conjunction of tests.
 #[derive(Clone)]
 pub(super) struct CompiledCondition {
-    /// The test result that ends evaluation: true for a disjunction, false for a conjunction.
-    short_circuit: bool,
+    /// Whether one test that holds is enough. Otherwise all must hold.
+    is_disjunction: bool,
     tests: Vec<RowPredicate>,
 }
 
@@ -47,7 +47,7 @@ impl CompiledCondition {
     pub(super) fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         match test(expression, true, inputs) {
             RowPredicate::Group(condition) => condition,
-            test => Self { short_circuit: false, tests: vec![test] },
+            test => Self { is_disjunction: false, tests: vec![test] },
         }
     }
 
@@ -69,11 +69,12 @@ impl CompiledCondition {
             } else {
                 test.holds(row)
             };
-            if holds == self.short_circuit {
-                return self.short_circuit;
+            // A true test settles a disjunction, and a false one a conjunction.
+            if holds == self.is_disjunction {
+                return holds;
             }
         }
-        !self.short_circuit
+        !self.is_disjunction
     }
 }
 
@@ -114,7 +115,7 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) ->
             let tests = list.iter().map(|one| compare_with_literal(CompareOp::Eq, value, one, wanted, inputs));
             let tests: Vec<RowPredicate> = tests.collect::<Option<_>>()?;
             // `!(x in [])` must not hold if `x` is null, but a conjunction of no tests would always hold.
-            (!tests.is_empty()).then_some(RowPredicate::Group(CompiledCondition { short_circuit: wanted, tests }))
+            (!tests.is_empty()).then_some(RowPredicate::Group(CompiledCondition { is_disjunction: wanted, tests }))
         }),
         _ => None,
     };
@@ -127,11 +128,11 @@ fn group(is_disjunction: bool, parts: &[Expression], wanted: bool, inputs: &mut 
     let mut tests = Vec::new();
     for part in parts {
         match test(part, wanted, inputs) {
-            RowPredicate::Group(inner) if inner.short_circuit == is_disjunction => tests.extend(inner.tests),
+            RowPredicate::Group(inner) if inner.is_disjunction == is_disjunction => tests.extend(inner.tests),
             test => tests.push(test),
         }
     }
-    RowPredicate::Group(CompiledCondition { short_circuit: is_disjunction, tests })
+    RowPredicate::Group(CompiledCondition { is_disjunction, tests })
 }
 
 /// Compiles the comparison of a field with a literal, the most common test.

@@ -1,16 +1,18 @@
 //! Summarizes vector features by the distribution of their norms and by their mean direction, to detect drift.
+//!
+//! The *norm* of a vector is its Euclidean length, and its *direction* is the vector scaled to the norm 1. For example,
+//! `[3, 4]` has the norm 5 and the direction `[0.6, 0.8]`.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ValueHistogram;
 
-/// Longer vectors are folded into this many numbers, with signs that look random, which roughly preserves angles.
+/// The number of dimensions in which directions are recorded.
 const DIMENSIONS: usize = 64;
 /// The length to which a direction is scaled before it is truncated to integers, which can be summed in any order.
 const UNIT: f64 = 4096.0;
-/// A norm is rounded to 10 bits of its mantissa, so that all vectors that were scaled to one length share a bucket.
-/// The mantissa is the lowest 52 bits of a float, so rounding the bit pattern to a multiple of 2^42 leaves 10 of them.
+/// The mantissa is the lowest 52 bits of a float, so rounding its bit pattern to a multiple of this leaves 10 of them.
 const NORM_STEP: u64 = 1 << 42;
 /// Added to the divisor of the drift score, which could otherwise be near zero. This keeps the sampling noise of 1,000
 /// rows below the usual alert threshold, even for vectors without any common direction.
@@ -18,6 +20,7 @@ const SCALE_MIN: f64 = 0.1;
 
 #[derive(Clone, Debug)]
 pub struct SampledVector {
+    /// The number of items in the vector.
     pub(super) length: usize,
     norm: f64,
     direction: [i16; DIMENSIONS],
@@ -25,25 +28,33 @@ pub struct SampledVector {
 
 impl SampledVector {
     pub(super) fn of(numbers: &[f32]) -> Self {
-        let mut folded = [0.0; DIMENSIONS];
-        for (block_index, block) in (0_u64..).zip(numbers.chunks(DIMENSIONS)) {
-            // Each bit of the hash is the sign for one dimension.
-            let signs = xxh3_64(&block_index.to_le_bytes());
-            for (dimension, number) in block.iter().enumerate() {
-                let keeps_sign = (signs >> dimension) & 1 == 0;
-                folded[dimension] += f64::from(if keeps_sign { *number } else { -number });
-            }
-        }
-
+        let folded = fold(numbers);
         // The lower bound keeps the scale finite for a zero vector.
         let scale = UNIT / libm::sqrt(sum_of_squares(folded)).max(f64::MIN_POSITIVE * UNIT);
         let norm = libm::sqrt(sum_of_squares(numbers.iter().copied().map(f64::from))).min(f32::MAX.into());
-        Self {
-            length: numbers.len(),
-            norm: f64::from_bits((norm.to_bits() + NORM_STEP / 2) / NORM_STEP * NORM_STEP),
-            direction: folded.map(|number| (number * scale) as i16),
+        Self { length: numbers.len(), norm: round_norm(norm), direction: folded.map(|number| (number * scale) as i16) }
+    }
+}
+
+/// Reduces a vector to `DIMENSIONS` numbers, by cutting it into blocks of that size and adding them up. Each position
+/// gets a fixed sign that looks random, which roughly preserves the angles between vectors.
+fn fold(numbers: &[f32]) -> [f64; DIMENSIONS] {
+    let mut folded = [0.0; DIMENSIONS];
+    for (block_index, block) in (0_u64..).zip(numbers.chunks(DIMENSIONS)) {
+        // Each bit of the hash is the sign for one dimension.
+        let signs = xxh3_64(&block_index.to_le_bytes());
+        for (dimension, number) in block.iter().enumerate() {
+            let keeps_sign = (signs >> dimension) & 1 == 0;
+            folded[dimension] += f64::from(if keeps_sign { *number } else { -number });
         }
     }
+    folded
+}
+
+/// Rounds to about three digits. Normalized vectors have norms such as 0.9999999 and 1.0000001, which should share a
+/// bucket of the histogram.
+fn round_norm(norm: f64) -> f64 {
+    f64::from_bits((norm.to_bits() + NORM_STEP / 2) / NORM_STEP * NORM_STEP)
 }
 
 fn sum_of_squares(numbers: impl IntoIterator<Item = f64>) -> f64 {

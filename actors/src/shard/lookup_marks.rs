@@ -32,7 +32,7 @@ pub(crate) struct FeatureMarks {
 
 #[derive(Debug)]
 pub(super) struct MarkedWindow {
-    /// The index of the window's group among all groups of the view.
+    /// Windows that are evaluated together form a *group*. This is the index of the window's group in the view.
     pub(super) group: usize,
     /// The index of the window in its group, or `None` for the lifetime window.
     window: Option<usize>,
@@ -61,12 +61,14 @@ impl FeatureMarks {
     }
 }
 
-/// Sets the position of each ended backfill to its end, and drops its doubts about ladders that are not served.
-/// Backfills deliver past events in virtual partitions, one for each real one, where each uses its own interval of
-/// offsets.
+/// Moves a range's positions past the backfills that have ended, whether or not the range has read them completely.
 ///
-/// An appending import shares the counter ids of the served ladders. If that import is cancelled, each replica retains
-/// the doubts that it had read, so some replicas may flag values that are exact.
+/// Backfills deliver the past events of a partition through a *virtual partition*. Each backfill uses the next interval
+/// of its offsets, and counts doubts in its position. This function sets the position to the end of the last interval,
+/// and retains only the doubts about ladders that are served.
+///
+/// A cancelled import that appends to the served ladders therefore leaves its doubts behind. Each replica retains those
+/// that it had read, so some replicas may flag values that are exact.
 pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositions) {
     for (partition, last) in &plan.backfills.ended.0 {
         let position = positions.entry(*partition).or_insert_with(|| PartitionPosition::start(0));

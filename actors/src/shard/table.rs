@@ -1,9 +1,14 @@
 //! Reads the rows of a table, and lists them for a comparison with its source.
 //!
-//! Each key has one *page* with its *versions*: the row, or its deletion, from some time on. A version's `words` are a
-//! checksum followed by the content, and are empty for a deletion. A *dated* table takes the time of a version from a
-//! column, while an *undated* one mirrors its source. The *table log* has the records that the table's loader has
-//! copied. A table has a single `ladder`, which selects the range's index of its pages.
+//! A table's loader copies the source to the *table log*, which the shards apply. Each record adds a *version* to its
+//! key: the row, or its deletion, from some time on. A *dated* table takes that time from a column, while an *undated*
+//! one mirrors its source.
+//!
+//! The versions of a key are stored in one *page*. A version's `words` are a checksum followed by the content, and are
+//! empty for a deletion.
+//!
+//! A page is found in two steps. In a range, the hash table `tables[ladder]` maps the key to a slot, where `ladder`
+//! stands for the table. `slab.lend` then borrows the memory of that slot from the shard's allocator.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -101,7 +106,9 @@ impl ShardReader<'_> {
     ) -> ReadingContext {
         let state = &mut self.ranges[range];
         let shape = &state.layout.shapes[ladder];
-        let entry = self.scratch.buckets[0].and_then(|bucket| state.tables[ladder].get_bucket_mut(bucket));
+        // `fold_entity` has noted where the key is in the hash table, or `None` if the key has no page.
+        let located_bucket = self.scratch.buckets[0];
+        let entry = located_bucket.and_then(|bucket| state.tables[ladder].get_bucket_mut(bucket));
         let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
         let page = memory.as_mut().map(|memory| EntityPage::open(shape, memory));
 
@@ -119,7 +126,9 @@ impl ShardReader<'_> {
         if is_before_keep && enabled(Mutation::J7LimitOfWholeTable) {
             in_force = None;
         }
-        // A missing version may have been dropped, either by retention or by the limit on versions per row.
+
+        // If no version is in force, the row may not have existed then. But the version may also have been dropped, by
+        // retention or by the limit on versions per row, and then the answer is unknown.
         let is_full = || page.as_ref().is_some_and(|page| page.limited_versions(table, t_max) >= ROW_VERSIONS_MAX);
         let is_unknown = in_force.is_none() && (is_before_keep || is_full());
         let absent = if is_unknown { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
@@ -128,16 +137,7 @@ impl ShardReader<'_> {
         let row = in_force.filter(|version| version.holds_at(table, time));
         // Unpacking cannot fail, because pages are checked when they are decoded.
         let values = row.and_then(|row| unpack_values(&table.row, row.words).ok()).unwrap_or_default();
-        for result in results {
-            let (value, status) = match values.get(*result) {
-                None => (Value::Null, absent),
-                Some(Value::Null) => (Value::Null, ValueStatus::NullValue),
-                Some(value) => (value.clone(), ValueStatus::Present),
-            };
-            let reading =
-                FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false };
-            readings.append_reading(reading);
-        }
+        append_values(&values, results, absent, readings);
 
         ReadingContext {
             evaluation_time: time,
@@ -149,12 +149,28 @@ impl ShardReader<'_> {
     }
 }
 
+/// Appends a reading for each of `results`. Without a row, `values` is empty, and all get the status `absent`.
+#[inline]
+fn append_values(values: &[Value], results: &[usize], absent: ValueStatus, readings: &mut impl ReadingList) {
+    for result in results {
+        let (value, status) = match values.get(*result) {
+            None => (Value::Null, absent),
+            Some(Value::Null) => (Value::Null, ValueStatus::NullValue),
+            Some(value) => (value.clone(), ValueStatus::Present),
+        };
+        let reading = FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false };
+        readings.append_reading(reading);
+    }
+}
+
 /// Lists the current rows of the tables in a shard.
 #[derive(Debug)]
 pub struct TableRowReader<'s> {
     ranges: &'s mut ShardRanges,
+    /// How far each range has applied the logs.
     frontiers: &'s FrontierTable,
     slab: &'s mut PageSlab,
+    /// Tracks the entities that were evicted from memory to disk.
     records: &'s EvictionState,
 }
 

@@ -22,7 +22,7 @@ const ID_BYTES: usize = 128;
 /// Partition, view, key hash and id hash: the scope of an id is the same as in serving.
 type ScopedId = (PartitionId, u16, u64, u128);
 
-/// A row of input that is treated as sorted by time. Sorting makes the rows with one id adjacent, the earliest first.
+/// A row with the rule `Earliest`. Sorting makes the rows with one id adjacent, the earliest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TimedRow {
     id: ScopedId,
@@ -46,59 +46,74 @@ impl DuplicateRows {
         let id_count = list.ids;
         let bitmap_words = if id_count == 0 { 0 } else { list.rows.div_ceil(64) };
         let mut found = Self(vec![0; bitmap_words]);
-        let plan = &queries.plan;
         // One pass per share, and none if no row has an id.
         let shares = (id_count * ID_BYTES).div_ceil(memory.max(1)) as u64;
 
         for share in 0..shares {
-            let mut known = KnownIds::default();
-            let mut timed = Vec::new();
-            let mut indexes = 0..;
-            for chunk in chunks() {
-                for ((RowOrigin { partition, rule, .. }, row), index) in chunk?.iter().zip(&mut indexes) {
-                    let Some(id) = row.id else { continue };
-                    let share_of_id = ((id.hash >> 64) as u64) % shares;
-                    if share_of_id != share {
-                        continue;
-                    }
-
-                    let view = &plan.views[usize::from(row.head.view)];
-                    let source = plan.source_of(view);
-                    match rule {
-                        // The replay always drops such a row, and its id does not count.
-                        DuplicateRule::Always => {}
-                        // The first row with an id counts. The id of an `AlwaysWithId` row is recorded too, as it was
-                        // in serving.
-                        DuplicateRule::FirstToArrive | DuplicateRule::AlwaysWithId => {
-                            let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
-                            if !is_new {
-                                found.insert(index);
-                            }
-                        }
-                        // The row with the earliest event time counts, which is known only after sorting.
-                        DuplicateRule::Earliest => {
-                            let scoped_id = (partition, row.head.view, row.head.hash.0, id.hash);
-                            timed.push(TimedRow {
-                                id: scoped_id,
-                                time: row.head.ts,
-                                index,
-                                offset: row.head.place.offset(),
-                            });
-                        }
-                    }
-                }
-            }
-
-            timed.sort_unstable();
-            for rows in timed.chunk_by(|one, next| one.id == next.id) {
-                found.add_repeats(queries, rows);
-            }
+            found.add_share(queries, chunks(), share, shares)?;
         }
         Ok(found)
     }
 
-    /// Marks the duplicates among the rows with one id. A repetition is not a duplicate if a later event of any key has
-    /// made the id expire before it.
+    /// Makes one pass over all rows, and marks the duplicates among the ids that fall into `share`, one of `shares`.
+    fn add_share<C: Deref<Target = RowChunk<RowOrigin>>>(
+        &mut self,
+        queries: &TrainingQueries,
+        chunks: impl Iterator<Item = io::Result<C>>,
+        share: u64,
+        shares: u64,
+    ) -> io::Result<()> {
+        let plan = &queries.plan;
+        let mut known = KnownIds::default();
+        let mut timed = Vec::new();
+        let mut indexes = 0..;
+        for chunk in chunks {
+            for ((RowOrigin { partition, rule, .. }, row), index) in chunk?.iter().zip(&mut indexes) {
+                let Some(id) = row.id else { continue };
+                let share_of_id = ((id.hash >> 64) as u64) % shares;
+                if share_of_id != share {
+                    continue;
+                }
+
+                let view = &plan.views[usize::from(row.head.view)];
+                let source = plan.source_of(view);
+                match rule {
+                    // The replay always drops such a row, and its id does not count.
+                    DuplicateRule::Always => {}
+                    // The first row with an id counts. The id of an `AlwaysWithId` row is recorded too, as it was
+                    // in serving.
+                    DuplicateRule::FirstToArrive | DuplicateRule::AlwaysWithId => {
+                        let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
+                        if !is_new {
+                            self.insert(index);
+                        }
+                    }
+                    // The row with the earliest event time counts, which is known only after sorting.
+                    DuplicateRule::Earliest => {
+                        let scoped_id = (partition, row.head.view, row.head.hash.0, id.hash);
+                        timed.push(TimedRow {
+                            id: scoped_id,
+                            time: row.head.ts,
+                            index,
+                            offset: row.head.place.offset(),
+                        });
+                    }
+                }
+            }
+        }
+
+        timed.sort_unstable();
+        for rows in timed.chunk_by(|one, next| one.id == next.id) {
+            self.add_repeats(queries, rows);
+        }
+        Ok(())
+    }
+
+    /// Marks the duplicates among the rows with one id, which are sorted by time.
+    ///
+    /// Ids expire. For example, they are remembered for an hour, and one occurs at 9:00 and at 11:00. The second row is
+    /// normally a duplicate. But if the partition had any event at 10:30, that event has made the id expire, and the
+    /// second row counts.
     fn add_repeats(&mut self, queries: &TrainingQueries, rows: &[TimedRow]) {
         let (partition, view, ..) = rows[0].id;
         let rules = queries.plan.source_of(&queries.plan.views[usize::from(view)]).id_rules(partition);

@@ -61,18 +61,25 @@ pub(super) fn with_values(
     }
 
     for (name, features) in members {
-        let mut values = BTreeMap::new();
-        for (at, DisplayedFeature { feature, value, .. }) in features.iter().enumerate() {
-            // A value that is not valid JSON becomes a string.
-            let value = RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?;
-            // The map sorts by position, then by name. For `FeatureOrder::Name`, all positions are `None`.
-            let position = (order == FeatureOrder::Reply).then_some(at);
-            values.insert((position, feature), format!("{}:{value}", to_raw_value(feature)?));
-        }
-        let sorted: Vec<String> = values.into_values().collect();
-        object.insert(name, RawValue::from_string(format!("{{{}}}", sorted.join(",")))?);
+        object.insert(name, features_object(features, order)?);
     }
     serde_json::to_string(&object)
+}
+
+/// Builds a JSON object such as `{"count":3,"spend":12.5}`.
+fn features_object(features: &[DisplayedFeature<'_>], order: FeatureOrder) -> serde_json::Result<Box<RawValue>> {
+    let mut values = BTreeMap::new();
+    for (at, DisplayedFeature { feature, value, .. }) in features.iter().enumerate() {
+        // A value that is not valid JSON becomes a string.
+        let value = RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?;
+        let sort_key = match order {
+            FeatureOrder::Name => (0, feature),
+            FeatureOrder::Reply => (at, feature),
+        };
+        values.insert(sort_key, format!("{}:{value}", to_raw_value(feature)?));
+    }
+    let sorted: Vec<String> = values.into_values().collect();
+    RawValue::from_string(format!("{{{}}}", sorted.join(",")))
 }
 
 /// Prints a report as JSON, or as one line per non-null field.

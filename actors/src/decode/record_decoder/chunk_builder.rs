@@ -44,7 +44,8 @@ pub(crate) struct ChunkBuilder {
     pub(super) unseen: Vec<FieldSlot>,
 
     pub(super) last_record: LastRecord,
-    /// The event time that the most recent time check has judged.
+    /// The event time that settled the last time check: the record's newest if that was in the future, and otherwise
+    /// its oldest.
     pub(super) last_event_time: Timestamp,
     pub(super) faults: FieldFaults,
     /// If the current record is a replayed dead letter, the offset at which the views rejected it.
@@ -172,13 +173,18 @@ impl ChunkBuilder {
     /// Ends the open chunk before the record at `offset` if the new maximum event time `max` is too far past the
     /// chunk's earlier events, which sinks could then no longer evaluate (trace S7 in `docs/internals/protocols.md`).
     fn make_room(&mut self, offset: Offset, max: Timestamp) {
-        // The body runs at most one time, because an empty chunk admits any record. The loop is there for the second
-        // call of `admits`, which registers `max` as the first time of the new chunk.
-        while self.triggers.as_mut().is_some_and(|triggers| !triggers.admits(max)) {
-            // The position is already past the record. Step back, so that the record falls into the next chunk.
-            self.position.next = offset;
-            self.ended = self.cut();
-            self.position.next = offset + 1;
+        if self.triggers.as_mut().is_none_or(|triggers| triggers.admits(max)) {
+            return;
+        }
+
+        // The position is already past the record. Step back, so that the record falls into the next chunk.
+        self.position.next = offset;
+        self.ended = self.cut();
+        self.position.next = offset + 1;
+
+        // An empty chunk admits any record. This call only registers `max` as the first time of the new chunk.
+        if let Some(triggers) = &mut self.triggers {
+            triggers.admits(max);
         }
     }
 
@@ -206,7 +212,8 @@ impl ChunkBuilder {
         let mut accepted = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
-            // Skip a replayed dead letter if the view's backfill has already read the original (trace G12).
+            // A backfill may have read the original of a replayed dead letter, which must not count twice in its view
+            // (trace G12).
             if let (Some(original), Some(backfilled)) = (self.rejected_at, &projector.backfilled)
                 && backfilled.has_read(self.partition, original)
             {

@@ -3,9 +3,15 @@
 //! ```text
 //! FindBoot -> Lease -> ReadControl -> RestoreManifests -> Running
 //! ```
-//! The order matters. The lease is created before the control log is read, so that a node that proposes a control entry
-//! either sees the lease and waits for this node, or has already created the entry (PROTOCOLS B3, trace B4). State
-//! built without a lease is dropped before the node sends, applies or claims anything (PROTOCOLS B6, trace B7).
+//!
+//! A *lease* is a stored record that lets an incarnation write for a limited time. The *control log* is the numbered
+//! list of changes to the cluster. The order of the steps matters in two places:
+//!
+//! - The lease is created before the control log is read, so this node cannot miss an entry that is being proposed.
+//!   Either the proposer sees the lease and waits for this node, or the entry already exists when this node reads the
+//!   log (PROTOCOLS B3, trace B4).
+//! - State that was built without a lease is dropped before the node sends, applies or claims anything (PROTOCOLS B6,
+//!   trace B7).
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 //!
@@ -44,7 +50,7 @@ pub struct BootProgress {
     pub leased: bool,
     /// The control log was read to its end.
     pub caught_up: bool,
-    /// The caller has dropped provisional state.
+    /// The caller has dropped the state that was built without a lease.
     pub restored: bool,
 }
 

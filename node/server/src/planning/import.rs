@@ -92,11 +92,7 @@ impl ChangePlanner {
         } else {
             draft.interval().await?
         };
-        let replaced_rows = match &scope {
-            ImportScope::All => earlier.as_ref().map_or(0, ImportedPast::rows),
-            ImportScope::Interval { rows, .. } => rows.end - rows.start,
-            ImportScope::Addition => 0,
-        };
+        let replaced_rows = replaced_row_count(&scope, earlier.as_ref());
         if !allow_gap && let Some(why) = seam.refusal() {
             return Ok(PlannedImport { seam, replaced_rows, change: Err(ClassifiedError::refused(why)) });
         }
@@ -130,20 +126,32 @@ impl ChangePlanner {
         ];
         let loss = draft.loss(earlier.as_ref()).await?;
 
-        // The import is planned like any change, with the served definitions left as they are.
-        let definitions = DefinitionSet::of_text(&*self.services.plans.text(served.index), "");
-        let request = ChangeRequest {
-            definitions,
-            allow_gap,
-            import: Some(NewImport { change, index }),
-            ..ChangeRequest::default()
-        };
-        let mut outcome = self.plan(Arc::clone(&served), &request).await;
+        let mut outcome = self.plan_with_same_definitions(&served, NewImport { change, index }, allow_gap).await;
         if let Ok(planned) = &mut outcome {
             planned.warnings.extend(warnings.into_iter().flatten());
             planned.losses.extend(loss);
         }
         Ok(PlannedImport { seam, replaced_rows, change: outcome })
+    }
+
+    /// Plans the import like any other change, with the served definitions left as they are.
+    async fn plan_with_same_definitions(
+        &self,
+        served: &Arc<Plan>,
+        import: NewImport,
+        allow_gap: bool,
+    ) -> Result<PlannedChange, ClassifiedError> {
+        let definitions = DefinitionSet::of_text(&*self.services.plans.text(served.index), "");
+        let request = ChangeRequest { definitions, allow_gap, import: Some(import), ..ChangeRequest::default() };
+        self.plan(Arc::clone(served), &request).await
+    }
+}
+
+fn replaced_row_count(scope: &ImportScope, earlier: Option<&ImportedPast>) -> u64 {
+    match scope {
+        ImportScope::All => earlier.map_or(0, ImportedPast::rows),
+        ImportScope::Interval { rows, .. } => rows.end - rows.start,
+        ImportScope::Addition => 0,
     }
 }
 
@@ -220,13 +228,16 @@ impl ImportDraft<'_> {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
         // Only an import that reaches back to the beginning of the known events gets the warning.
         let reaches_beginning = self.proposal.replaces_all() || self.proposal.from <= missing_before;
+        if is_complete || !reaches_beginning {
+            return None;
+        }
         // The newest time at which an event may be missing. Even if none is known to be missing, the source may have
         // had events just before the files begin.
         let missing = if missing_before == Timestamp::MIN { oldest - Span::TICK } else { missing_before };
         let longer = self.served.feature_coverage().features_reaching(self.id, missing, clock::wall());
         let mut names: Vec<String> =
             longer.map(|(view, feature)| format!("`{}:{}`", view.name, feature.name)).collect();
-        if is_complete || !reaches_beginning || names.is_empty() {
+        if names.is_empty() {
             return None;
         }
 

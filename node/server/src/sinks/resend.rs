@@ -74,9 +74,7 @@ impl NodeSinks {
         let plan = self.context.services.router.plan();
         // Only a sink that follows the event log can resend. The others are triggered by reads.
         let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
-        // An update that changes nothing only reads the request, which refreshes `resends.left`.
-        let _ =
-            tokio::time::timeout(READ_TIMEOUT, join_all(sinks.map(|sink| self.update_resend(sink, |_| None)))).await;
+        let _ = tokio::time::timeout(READ_TIMEOUT, join_all(sinks.map(|sink| self.refresh_resend(sink)))).await;
         self.resends.left.lock().clone()
     }
 
@@ -88,16 +86,7 @@ impl NodeSinks {
 
             let is_active = self.context.settings.is_enabled && self.stores_resends();
             for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && is_active) {
-                let without_done = |request: Option<&ResendRequest>| {
-                    let ResendRequest { number, left, .. } = request?;
-                    // This also starts the resend in those of this node's ranges in which it has not begun.
-                    let done = self.engine.lock().follow_resend(&sink.name, *number, left);
-                    if done.is_empty() {
-                        return None;
-                    }
-                    Some(ResendRequest { since: sink.since, number: *number, left: left.difference(&done) })
-                };
-                if let Err(error) = self.update_resend(sink, without_done).await {
+                if let Err(error) = self.update_resend(sink, |request| self.advance_resend(sink, request?)).await {
                     tracing::debug!(sink = sink.name, error = format!("{error:#}"), "a resend is checked later");
                 }
             }
@@ -109,7 +98,24 @@ impl NodeSinks {
         }
     }
 
-    /// Reads the stored request of a sink, and replaces it if `change` returns a new one.
+    /// Starts the request in those of this node's ranges in which it has not begun. Returns the request without the
+    /// ranges that are done, or `None` if no range is done.
+    fn advance_resend(&self, sink: &SinkPlan, request: &ResendRequest) -> Option<ResendRequest> {
+        let ResendRequest { number, left, .. } = request;
+        let done = self.engine.lock().follow_resend(&sink.name, *number, left);
+        if done.is_empty() {
+            return None;
+        }
+        Some(ResendRequest { since: sink.since, number: *number, left: left.difference(&done) })
+    }
+
+    /// Refreshes the sink's entry in `resends.left`, without changing its stored request.
+    async fn refresh_resend(&self, sink: &SinkPlan) -> Result<(), ClassifiedError> {
+        self.update_resend(sink, |_| None).await
+    }
+
+    /// Reads the stored request of a sink, and replaces it if `change` returns a new one. Also notes in `resends.left`
+    /// how many ranges remain.
     async fn update_resend(
         &self,
         sink: &SinkPlan,

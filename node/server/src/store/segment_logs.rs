@@ -4,8 +4,8 @@
 //! Such a log is a series of objects, its *segments*, each named by its first offset and starting where the previous
 //! one ends.
 //!
-//! `cluster.log` is a different log: the control log, which tells the definitions in force and the current key ranges.
-//! The *manifest* of a range has the offsets of its snapshot.
+//! Two kinds of readers need the segments. Each key range continues at the offset in the *manifest* of its snapshot,
+//! and the event history continues at its *bookmark*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,11 +41,12 @@ impl NeededRecords {
         store: &Arc<dyn ObjectStore>,
         cluster: &StoredCluster,
     ) -> Result<Vec<Self>, StoreTimeoutError> {
-        let plan = cluster.log.served();
+        let control_log = &cluster.log;
+        let plan = control_log.served();
         // A derived source has a log for each partition of its parent (its root). The snapshots tell which partitions
         // exist.
         let snapshot_partitions =
-            cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
+            control_log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
         let roots: BTreeSet<_> = snapshot_partitions
             .filter(|partition| !partition.is_import())
             .map(|partition| plan.sources.root_partition(*partition))
@@ -81,7 +82,9 @@ impl NeededRecords {
             None => Some(0),
         };
 
-        let manifests = cluster.log.current(&cluster.manifests);
+        // The control log tells which manifests belong to the current key ranges.
+        let control_log = &cluster.log;
+        let manifests = control_log.current(&cluster.manifests);
         let snapshot_offsets = manifests.map(|manifest| manifest.positions.get(&log.partition).map_or(0, |at| at.next));
         let offsets: Vec<Offset> = snapshot_offsets.chain(history_offset).collect();
         Ok(Self {

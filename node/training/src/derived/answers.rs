@@ -4,8 +4,9 @@
 //! a lookup may depend on another lookup, so a batch of events is answered in rounds. The looked-up sources are usually
 //! decoded only one time, and their rows are reused for all batches and rounds.
 //!
-//! `readable` is a plan with only the looked-up views. A value that may be approximate gets a mark, and a repair is a
-//! later run that recomputes marked values.
+//! `plan` has all definitions, and `readable` is a plan with only the looked-up views.
+//!
+//! A looked-up value that may be approximate gets a *mark*. A *repair* is a later run that recomputes marked values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use featuregrid_actors::training::{
     KeyBuckets, KeyFilter, QueryHandler, QueryScope, ResultBatch, RowBuckets, TrainingHistory, TrainingMode,
     TrainingQueries, TrainingReplay, VisibilityCutoff,
 };
+use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::LOOKUP_WAIT_MAX;
 use featuregrid_protocol::plan::Plan;
@@ -215,34 +217,52 @@ impl LookedUpFacts {
         totals: EventTotals,
     ) -> anyhow::Result<Self> {
         let mut facts = Self { source, from, totals, expired: BTreeMap::new() };
-        let derived_name = &plan.sources[source].name;
-        let Some(reader) = histories(inputs).next() else {
-            // Without an event history, each looked-up source must be among the files.
-            let decoded_sources = facts.totals.facts.partitions.keys().map(|partition| partition.source());
-            let sources_with_input: Vec<SourceId> =
-                decoded_sources.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
-            let Some(view) =
-                readable.views.iter().find(|view| !sources_with_input.contains(&plan.sources.root_source(view.source)))
-            else {
-                return Ok(facts);
-            };
-            let source = plan.source_of(view).import_name();
-            bail!("`{derived_name}` looks up `{}`, for which there is no input; add --events {source}=PATH", view.name);
-        };
+        match histories(inputs).next() {
+            None => facts.require_files(plan, inputs, readable)?,
+            Some(reader) => facts.note_expired_rows(plan, inputs, readable, reader)?,
+        }
+        Ok(facts)
+    }
 
+    /// Without an event history, each looked-up source must be among the files.
+    fn require_files(&self, plan: &Plan, inputs: &[EventInput], readable: &Plan) -> anyhow::Result<()> {
+        let derived_name = &plan.sources[self.source].name;
+        let decoded_sources = self.totals.facts.partitions.keys().map(|partition| partition.source());
+        let sources_with_input: Vec<SourceId> =
+            decoded_sources.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
+        for view in &readable.views {
+            if !sources_with_input.contains(&plan.sources.root_source(view.source)) {
+                let source = plan.source_of(view).import_name();
+                bail!(
+                    "`{derived_name}` looks up `{}`, for which there is no input; add --events {source}=PATH",
+                    view.name
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The history of a table lacks the rows that had already expired when the table was loaded. Records and warns of
+    /// each table in which the reads may need such rows.
+    fn note_expired_rows(
+        &mut self,
+        plan: &Plan,
+        inputs: &[EventInput],
+        readable: &Plan,
+        reader: &HistoryReader,
+    ) -> anyhow::Result<()> {
+        let derived_name = &plan.sources[self.source].name;
         let loads = TableLoads::read(readable, reader, &replaced_tables(plan, inputs))?;
         for (at, table) in readable.views.iter().enumerate() {
-            let Some(until) = loads.expired_until(table.source).filter(|until| facts.from <= *until) else {
-                continue;
-            };
+            let Some(until) = loads.expired_until(table.source).filter(|until| self.from <= *until) else { continue };
             let name = &table.name;
             let warning = format!(
                 "events of `{derived_name}` up to {until} may need rows of `{name}` that were past their `ttl` and were not loaded"
             );
-            facts.totals.findings.files.insert(warning, reader.place());
-            facts.expired.insert(at, until);
+            self.totals.findings.files.insert(warning, reader.place());
+            self.expired.insert(at, until);
         }
-        Ok(facts)
+        Ok(())
     }
 
     /// Evaluates `reads`. `rows` must contain the rows of the looked-up sources for at least the keys that are read.
@@ -296,8 +316,8 @@ fn queries_of(evaluator: &LookupEvaluator, reads: &[PastRead]) -> TrainingQuerie
     queries
 }
 
-/// A filter for the keys that a batch reads, if all are known in advance and the batch is so small that it must be the
-/// last. This is the usual case in a repair.
+/// A filter that limits decoding to the keys that this batch reads. There is none if further keys may be needed, by a
+/// second round or by another batch. A very small batch must be the last one, which is the usual case in a repair.
 fn only_keys(evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> Option<KeyFilter> {
     let is_small = events.iter().map(EventLookups::bytes).sum::<usize>() < BATCH_BYTES_MIN / 2;
     (is_small && evaluator.has_one_round()).then(|| queries_of(evaluator, &next_reads(evaluator, events).1).filter())

@@ -13,6 +13,7 @@ use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::plan::{BinaryFormat, CsvFormat, PathStep, RecordFormat, RecordPart, SchemaIdKind};
+use crate::schema::protobuf::ProtobufSchema;
 use crate::schema::{ParsedSchema, SchemaDocument, SchemaId, SchemaKind};
 use crate::yaml::{YamlNode, YamlValue};
 
@@ -158,16 +159,7 @@ fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollect
     if let Some(text) = text
         && let Some(ParsedSchema::Protobuf(parsed)) = &schema
     {
-        let what = section.label("message");
-        let names = parsed.message_names().collect::<Vec<_>>();
-        let advice = format!("write one of {}", names.join(", "));
-        match &message {
-            Some(name) if parsed.message(Some(&name.value)).is_none() => {
-                errors.add(name.at, format!("{what}: the schema has no {}; {advice}", quoted(&name.value)));
-            }
-            None if names.len() > 1 => errors.add(text.at, format!("{what} is missing; {advice}")),
-            _ => {}
-        }
+        check_message(parsed, &text, message.as_ref(), section, errors);
     }
 
     let what = section.label("schemas");
@@ -190,6 +182,26 @@ fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollect
     }
     let prefix_id = prefix_id.map(|kind| kind.value);
     Some(RecordFormat::Binary(BinaryFormat { kind, schema, message, overrides, prefix_id }))
+}
+
+/// Checks that `message` names a message of the schema. The setting may be omitted if there is only one.
+fn check_message(
+    schema: &ProtobufSchema,
+    schema_text: &LocatedText,
+    message: Option<&LocatedText>,
+    section: &YamlSection<'_>,
+    errors: &mut ErrorCollector,
+) {
+    let what = section.label("message");
+    let names = schema.message_names().collect::<Vec<_>>();
+    let advice = format!("write one of {}", names.join(", "));
+    match message {
+        Some(name) if schema.message(Some(&name.value)).is_none() => {
+            errors.add(name.at, format!("{what}: the schema has no {}; {advice}", quoted(&name.value)));
+        }
+        None if names.len() > 1 => errors.add(schema_text.at, format!("{what} is missing; {advice}")),
+        _ => {}
+    }
 }
 
 /// Parses an entry of `schemas`. The value `none` declares that the id has no schema.

@@ -47,12 +47,19 @@ pub struct DeadLetterTopic {
     acknowledged: Mutex<BTreeSet<(PartitionId, Offset)>>,
 }
 
-/// The parts of a record that are left out because the topic refuses them. They remain in the source topic.
+/// The parts of a record that are left out because the topic refuses them. These parts remain in the source topic.
 #[derive(Clone, Copy, Default)]
 struct Omissions {
     timestamp: bool,
     payload: bool,
     key_and_headers: bool,
+}
+
+impl Omissions {
+    /// What to omit next from a record that is too large: first the payload, and then also the key and the headers.
+    fn for_smaller_record(self) -> Self {
+        if self.payload { Self { key_and_headers: true, ..self } } else { Self { payload: true, ..self } }
+    }
 }
 
 impl DeadLetterTopic {
@@ -106,8 +113,8 @@ impl DeadLetterTopic {
         headers
     }
 
-    /// Sends dead letters. Any that the topic refuses are sent again without the timestamp or, if they are too large,
-    /// first without the payload and then also without key and headers.
+    /// Sends dead letters without the `omitted` parts. If the topic refuses some for their timestamp or their size,
+    /// calls itself to send them with more omissions. Fails if nothing is left to omit.
     fn send(&self, dead_letters: &[&DeadLetter], omitted: Omissions) -> Result<(), LogError> {
         if dead_letters.is_empty() {
             return Ok(());
@@ -142,8 +149,7 @@ impl DeadLetterTopic {
 
         self.send(&misdated, Omissions { timestamp: true, ..omitted })?;
         if dead_letters.len() == 1 {
-            // Omit the payload. If it was omitted already, omit the key and the headers too.
-            return self.send(&oversized, Omissions { payload: true, key_and_headers: omitted.payload, ..omitted });
+            return self.send(&oversized, omitted.for_smaller_record());
         }
         // Brokers refuse whole batches, so only a record that was sent alone is known to be too large. Halve the batch
         // until such records are isolated.

@@ -30,7 +30,8 @@ pub(super) fn check(
         }
     };
 
-    report(draft.destination.at, destination(sink, plan, others));
+    let conflict = trigger_conflict(sink).or_else(|| pause_deadlock(sink, plan)).map(str::to_owned);
+    report(draft.destination.at, conflict.or_else(|| destination(sink, plan, others)));
     if let Some(wait) = &record.wait {
         report(wait.at, beyond_slack("wait", wait.value, sink));
     }
@@ -42,43 +43,53 @@ pub(super) fn check(
     }
 }
 
+/// Rejects the settings that need a sink to follow the log, if reads trigger it instead.
+fn trigger_conflict(sink: &SinkPlan) -> Option<&'static str> {
+    let needs_log = sink.is_cache() || sink.is_transactional() || sink.pauses_ingest;
+    (needs_log && !sink.follows_log()).then_some(
+        "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger",
+    )
+}
+
+/// Rejects `behind: pause` if the sink would in turn wait for the ingestion that it has paused.
+fn pause_deadlock(sink: &SinkPlan, plan: &Plan) -> Option<&'static str> {
+    if !sink.pauses_ingest {
+        return None;
+    }
+    // A view of another entity or source is read from other replicas, which answer only after they have ingested their
+    // backlog.
+    if sink.views.iter().any(|view| view.is_joined) {
+        return Some("`behind: pause` needs views of one entity and source; remove it");
+    }
+    // After a restart, the backlog would wait for the source's lookups, which are answered only after the backlog.
+    if plan.sources.is_derived(sink.source) {
+        return Some("`behind: pause` does not work with the views of a derived source; remove it");
+    }
+    None
+}
+
 fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option<String> {
-    let why = match &sink.destination {
-        _ if !sink.follows_log() && (sink.is_cache() || sink.is_transactional() || sink.pauses_ingest) => {
-            "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger"
-        }
-        // Would deadlock: a view of another entity or source is read from other replicas, which answer only after they
-        // have ingested their backlog, while ingestion waits for this sink.
-        _ if sink.pauses_ingest && sink.views.iter().any(|view| view.is_joined) => {
-            "`behind: pause` needs views of one entity and source; remove it"
-        }
-        // After a restart, the backlog would wait for the loader, whose lookups are answered only after the backlog.
-        _ if sink.pauses_ingest && plan.sources.is_derived(sink.source) => {
-            "`behind: pause` does not work with the views of a derived source; remove it"
-        }
-        SinkDestination::Kafka(kafka) if kafka.is_exactly_once && kafka.connection.is_some() => {
+    match &sink.destination {
+        SinkDestination::Kafka(kafka) if kafka.is_exactly_once && kafka.connection.is_some() => Some(
             "`exactly_once` needs a topic on the Kafka cluster of the sources; remove `connection` or `delivery`"
-        }
-        SinkDestination::Kafka(_) if feeds_itself(sink, plan, others) => {
-            "its topic feeds its own source, so each record would trigger another; choose another topic"
-        }
-        // `inputs` are the slots that come from the event, so this finds event fields among the columns.
-        SinkDestination::Redis(_)
-            if sink.model.is_some() || sink.inputs.iter().any(|(slot, _)| *slot < sink.columns) =>
-        {
-            "Redis holds only features; remove `fields` and `model`"
-        }
+                .to_owned(),
+        ),
+        SinkDestination::Kafka(_) if feeds_itself(sink, plan, others) => Some(
+            "its topic feeds its own source, so each record would trigger another; choose another topic".to_owned(),
+        ),
         SinkDestination::Redis(redis) => {
+            // `inputs` are the slots that come from the event.
+            let sends_event_fields = sink.inputs.iter().any(|(slot, _)| *slot < sink.columns);
+            if sink.model.is_some() || sends_event_fields {
+                return Some("Redis holds only features; remove `fields` and `model`".to_owned());
+            }
             let keys: Vec<&str> = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str()).collect();
             let unknown = redis.entity_types.keys().find(|name| !keys.contains(&name.as_str()))?;
-            &format!("{} in `entity_types` is not a join key; write one of {}", quoted(unknown), keys.join(", "))
+            Some(format!("{} in `entity_types` is not a join key; write one of {}", quoted(unknown), keys.join(", ")))
         }
-        SinkDestination::Parquet { every, .. } if sink.follows_log() => {
-            return beyond_slack("parquet.every", *every, sink);
-        }
-        _ => return None,
-    };
-    Some(why.to_owned())
+        SinkDestination::Parquet { every, .. } if sink.follows_log() => beyond_slack("parquet.every", *every, sink),
+        _ => None,
+    }
 }
 
 /// Values can only be computed up to `slack` in the past, and half of that is reserved for takeovers and backlogs.

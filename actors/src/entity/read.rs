@@ -1,18 +1,28 @@
-//! Evaluates windows over a folded page (the state of one entity).
+//! Evaluates the windows of one entity from its state, which is called a *page*.
 //!
-//! A `WindowPass` evaluates a group of nested windows in one sweep, from the newest raw row to the oldest tile. The
-//! pass keeps running totals, and records a window's result when the sweep crosses that window's edge. Fixed-size
-//! statistics (cells) and variable-size ones (collections) are merged and cached separately.
+//! A page has the newest events as *raw rows*, and the older ones in *tiles*, each of which aggregates one time slice.
+//! The page must be *folded*, which means that each tile is in the level for its age:
 //!
-//! A *tile* aggregates one time slice. Tiles are stored oldest first, in levels from coarse to fine (level 0), and in a
-//! *folded* page each is in the level for its age. *Raw* rows are not in a tile yet. Column 0 counts all rows. For
-//! *exact* windows, tiles also store their individual rows, except in a *crowded* interval, which has too many.
+//! ```text
+//! oldest   | tiles of coarser levels | tiles of level 0, the finest | raw rows |   newest
+//! ```
+//!
+//! A tile has two kinds of statistics. *Cells*, such as sums, have a fixed size, and the cell of column 0 counts all
+//! rows. *Collections*, such as sets of distinct values, vary in size.
+//!
+//! A `WindowPass` evaluates a *group* of nested windows in one sweep from right to left. This file *feeds* the pass: it
+//! adds cells to the totals `pass.running()`, and collections to `pass.collected()`. When the sweep crosses the edge of
+//! a window, the pass records the totals as that window's result.
+//!
+//! The edge of an *exact* window may lie inside a tile, so such tiles also store their individual rows. The exception
+//! is a *crowded* interval, which has too many.
 
 use std::ops::Range;
 
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 use featuregrid_protocol::time::Timestamp;
 
+use super::tiles::TileSlice;
 use super::merge_cache::{CACHED_TILES_MIN, MergeCache, SegmentId};
 use super::page::{EntityPage, PageMemory};
 use super::raw::{RawRow, RawRows};
@@ -23,6 +33,17 @@ use crate::window::{
 
 /// Cells are cached only for more tiles than this. Merging fewer is faster than a cache lookup.
 const CACHED_CELLS_MIN: usize = 32;
+
+/// Consecutive tiles that are merged in one step. The tiles `start..closed_end` are *closed*, and may come from a
+/// cache. The rest, up to `end`, is at most one *open* tile, which can still change.
+#[derive(Clone, Copy)]
+struct TileBatch {
+    /// Identifies the batch in the cache.
+    id: SegmentId,
+    start: usize,
+    closed_end: usize,
+    end: usize,
+}
 
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Evaluates all windows of the ladder's `group` at `at` into `out`. With `may_cache`, the page may grow.
@@ -67,7 +88,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Feeds the tiles, newest first, in one batch per interval between two window edges.
     ///
     /// For example, a level has the tiles 0..10. A sum has a window that begins at tile 7, and a distinct count one
-    /// that begins at tile 2. Tile 9 is *open*, and the others are *closed*, which allows them to be cached.
+    /// that begins at tile 2.
     ///
     /// ```text
     /// batch   cells merged   collections merged
@@ -90,7 +111,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         // rows mostly change the finest level.
         let finest_start = batch_end - self.level_len(0);
         for (is_finest, part_start) in [(true, finest_start), (false, 0)] {
-            // The newest tile of this part can still change, so it is never cached.
+            // Only the newest tile of each part is open.
             let open_tile = batch_end.saturating_sub(1);
             // The lifetime aggregate needs all of level 0.
             let needs_whole_level = is_finest && shape.lifetime;
@@ -116,17 +137,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 }
                 let batch_start = tiles.first_from(down_to, part_start..batch_end);
                 if is_within {
-                    // Identifies this batch in the cache.
                     let id = SegmentId { group, window: pass.closed_windows(), is_finest };
-                    let closed_end = batch_end.min(open_tile);
-                    if let Some(cache) = cache.as_deref_mut()
-                        && batch_end - batch_start > CACHED_CELLS_MIN
-                    {
-                        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, batch_start..closed_end);
-                        shape.cells.merge_tiles(pass.running(), form, tiles.words(closed_end..batch_end));
-                    } else {
-                        shape.cells.merge_tiles(pass.running(), form, tiles.words(batch_start..batch_end));
-                    }
+                    let batch =
+                        TileBatch { id, start: batch_start, closed_end: batch_end.min(open_tile), end: batch_end };
+                    feed_cells(shape, form, tiles, batch, cache.as_deref_mut(), pass);
 
                     // Merge collections in one step down to the edge of the next window that needs them.
                     if has_collections
@@ -134,31 +148,34 @@ impl<M: PageMemory> EntityPage<'_, M> {
                         && let Some(edge) = pass.gathering_edge()
                     {
                         collections_from = tiles.first_from(edge, part_start..batch_end);
-                        for index in closed_end..batch_end {
-                            merge(pass.collected(), heap.tile(index));
-                        }
-                        self.merge_closed(id, collections_from..closed_end, cache.as_deref_mut(), pass);
+                        self.feed_collections(
+                            TileBatch { start: collections_from, ..batch },
+                            cache.as_deref_mut(),
+                            pass,
+                        );
                     }
                 }
                 batch_end = batch_start;
             }
 
             if needs_whole_level {
-                // Tiles that left level 0 are in the lifetime cells, and precede every valid evaluation time.
+                // The lifetime aggregate is the totals so far plus the page's lifetime cells, which sum up all tiles
+                // that have left level 0. These tiles precede every valid evaluation time.
                 pass.close_lifetime(shape, self.lifetime(), heap.lifetime());
             }
         }
     }
 
-    /// Feeds the collections of closed tiles.
-    fn merge_closed(
-        &self,
-        id: SegmentId,
-        range: Range<usize>,
-        cache: Option<&mut MergeCache>,
-        pass: &mut WindowPass<'_>,
-    ) {
-        let collections = self.memory.heap().tiles();
+    /// Feeds the collections of a batch: first those of the open tile, and then those of the closed ones.
+    fn feed_collections(&self, batch: TileBatch, cache: Option<&mut MergeCache>, pass: &mut WindowPass<'_>) {
+        let TileBatch { id, start, closed_end, end } = batch;
+        let heap = self.memory.heap();
+        for index in closed_end..end {
+            merge(pass.collected(), heap.tile(index));
+        }
+
+        let range = start..closed_end;
+        let collections = heap.tiles();
         let merged = match cache.filter(|_| range.len() >= CACHED_TILES_MIN) {
             Some(cache) => cache.merge_into(pass.collected(), id, self.tiles(), collections, range),
             None => {
@@ -247,7 +264,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 SessionPiece { place: ts, first: ts, last: ts }
             }
         };
-        // `unbroken` is a range of pieces that is known to have no session gap.
+        // `unbroken` is a range of pieces that is known to have no session gap, so the search can skip it. The cache
+        // remembers this range between reads. Without a cache, the range starts empty.
         let find = |unbroken: &mut Range<usize>| {
             SessionExtent::find(session, wants_last_closed, at, tiled + self.raw_len(), piece, unbroken)
         };
@@ -259,6 +277,27 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let closed = if coarse > CACHED_CELLS_MIN { coarse - 1 } else { tiled - 1 };
         let range = self.tiles_before(session.lookback_start(at))..closed;
         Some(cache.cells.with_unbroken(group, session.gap, tiles, range, find))
+    }
+}
+
+/// Feeds the cells of a batch. Only a long batch uses the cache.
+#[inline(always)]
+fn feed_cells(
+    shape: &LadderShape,
+    form: CellForm,
+    tiles: TileSlice<'_>,
+    batch: TileBatch,
+    cache: Option<&mut MergeCache>,
+    pass: &mut WindowPass<'_>,
+) {
+    let TileBatch { id, start, closed_end, end } = batch;
+    if let Some(cache) = cache
+        && end - start > CACHED_CELLS_MIN
+    {
+        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, start..closed_end);
+        shape.cells.merge_tiles(pass.running(), form, tiles.words(closed_end..end));
+    } else {
+        shape.cells.merge_tiles(pass.running(), form, tiles.words(start..end));
     }
 }
 

@@ -1,7 +1,13 @@
 //! Asks a model for predictions, in batches and in any order. Sinks that share the model share its answers.
 //!
-//! A failed batch is retried for `retry_for`. If the model refuses the batch, or still reports an internal error after
-//! that time, the batch is bisected to find the record that causes the failure.
+//! What happens to a failed batch depends on the error. To *bisect* a batch is to retry its halves separately, until
+//! the record that causes the failure is isolated.
+//!
+//! ```text
+//! Unavailable   retried as a whole, until the model's `retry_for` has passed
+//! Permanent     bisected immediately, because the model has refused it
+//! Internal      retried as a whole for `retry_for`, and then bisected within an extra `search_time`
+//! ```
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -149,14 +155,7 @@ impl ModelPredictor {
         let Some(mut questions) = self.in_flight.remove(&ticket) else { return };
         let is_overdue_internal_error =
             matches!(reply, Err(SinkError::Internal(_))) && questions.iter().any(|question| question.deadline <= now);
-        for question in &mut questions {
-            match reply {
-                // Extend the deadline, to leave time for bisecting.
-                Err(SinkError::Internal(_)) => question.search_time = self.model.retry_for.max(SEARCH_TIME_MIN),
-                Err(SinkError::Permanent(..)) => {}
-                Ok(_) | Err(SinkError::Unavailable(_)) => question.search_time = Span(0),
-            }
-        }
+        self.set_search_time(&mut questions, reply);
 
         match reply {
             Ok(predictions) => {
@@ -169,6 +168,19 @@ impl ModelPredictor {
             Err(SinkError::Unavailable(why)) => self.retry_whole(now, questions, why),
             Err(SinkError::Internal(why)) if !is_overdue_internal_error => self.retry_whole(now, questions, why),
             Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) => self.bisect(questions, why),
+        }
+    }
+
+    /// After an internal error, questions must outlive their deadline, because bisecting begins only then.
+    fn set_search_time(&self, questions: &mut [Question], reply: &Result<Vec<f64>, SinkError>) {
+        let search_time = match reply {
+            Err(SinkError::Internal(_)) => self.model.retry_for.max(SEARCH_TIME_MIN),
+            // A bisection that is under way continues with the time that it has.
+            Err(SinkError::Permanent(..)) => return,
+            Ok(_) | Err(SinkError::Unavailable(_)) => Span(0),
+        };
+        for question in questions {
+            question.search_time = search_time;
         }
     }
 

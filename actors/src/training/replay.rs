@@ -1,14 +1,21 @@
-//! Evaluates the training queries of a bucket (a share of the keys) by replaying one entity at a time through a shard.
-//! Each *step* applies the rows that the next query newly sees, and then reads the entity. A *chain* is a sequence of
-//! steps that starts from an empty shard. A query's *clock* is the maximum event time among the records that it sees.
+//! Evaluates training queries by replaying the rows of one entity at a time through a shard. The keys are divided into
+//! *buckets*, which are replayed independently.
 //!
-//! For example, an entity with rows at the times 1, 2 and 5 and queries at 3 and 6 has one chain of two steps: apply 1
-//! and 2 and read, then apply 5 and read. An entity needs several chains if two of its queries each see a row that the
-//! other does not. Threads can share a bucket by each taking a *slice* of the queries of every chain.
+//! For example, an entity has rows at the times 1, 2 and 5, and queries at 3 and 6. Each query is one *step*:
 //!
-//! The rows are ordered by their step with a counting sort. If they do not fit into memory, they are first distributed
-//! to windows of consecutive steps in the spill file. A step may span windows, so one key may have any number of rows.
-//! These windows are unrelated to the time windows of features.
+//! ```text
+//! step 0   apply the rows 1 and 2, then read at 3
+//! step 1   apply the row 5, then read at 6
+//! ```
+//!
+//! Such a sequence, which starts from an empty shard, is a *chain*. Rows cannot be taken back, so an entity needs
+//! several chains if two of its queries each see a row that the other does not.
+//!
+//! A bucket is replayed in three phases:
+//!
+//! 1. `ReplaySchedule` orders the queries into steps.
+//! 2. `RowPlacer` finds the step of each row, in each chain of its entity.
+//! 3. `ReplayRun` sorts the rows by step, applies them, and reads.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -20,7 +27,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::Row;
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::duplicates::DuplicateRows;
@@ -31,8 +38,8 @@ use super::schedule::{QuerySlice, ReplaySchedule, ReplayStep, VisibleRows};
 use crate::shard::{HashedKey, ResultSelection, Shard};
 use crate::window::AsOf;
 
-/// The number of queries below which a bucket is not split. Each slice must replay all earlier rows, which would cost
-/// more than it saves.
+/// Threads can share a bucket by each taking a *slice* of the queries of every chain. Each slice must replay all
+/// earlier rows, so a bucket with fewer queries than this is not split.
 const SLICE_QUERIES_MIN: usize = 1024;
 
 /// The step of a row, and its partition.
@@ -60,7 +67,7 @@ impl AddAssign for ReplayCounts {
     }
 }
 
-/// Queries with their clocks, and the rows of their keys.
+/// Queries, and the rows of their keys.
 pub struct TrainingReplay<'a> {
     queries: &'a TrainingQueries,
     rows: &'a RowBuckets,
@@ -162,7 +169,9 @@ impl TrainingPart<'_> {
         Ok(Some(placer.counts))
     }
 
-    /// Distributes the bucket's rows to windows of consecutive steps, and applies one window at a time.
+    /// Replays a bucket that does not fit into memory. The rows are distributed to *windows* in the spill file, which
+    /// are applied one at a time. A window is a stretch of the rows in step order, unrelated to the time windows of
+    /// features. A step may span windows, so one key may have any number of rows.
     fn replay_in_windows(
         &self,
         schedule: &ReplaySchedule<'_>,
@@ -296,21 +305,29 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             let step_rows = step_rows.map(|((_, partition), row)| (*partition, row));
             let Some(newest) = step_rows.clone().map(|(_, row)| row.head.ts).max() else { continue };
 
-            let ReplayStep { query: number, visible, .. } = self.steps[step];
-            let query = &self.queries.list[number as usize];
-            // The maximum event time that the shard assumes for these rows.
-            let clock = match visible {
-                // The query sees rows by their event time, so the replay chooses the clock. A read fails if its time is
-                // too far behind the clock. One tick before `as_of` is safe even for features that exclude the current
-                // event, which are evaluated at that tick.
-                VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
-                // The clock of a table is its newest load, and its rows may be dated ahead of that.
-                _ if self.queries.view_of(query).table.is_some() => query.clock,
-                // Imported and backlog rows are visible from their own event time, so they can be newer than the
-                // query's clock.
-                _ => query.clock.max(newest),
-            };
+            let query = &self.queries.list[self.steps[step].query as usize];
+            let clock = self.clock_for_rows(self.steps[step], newest);
             self.shard.shard.apply_admitted(self.queries.entities[query.entity as usize].view.into(), clock, step_rows);
+        }
+    }
+
+    /// The *clock*, or maximum event time, that the shard assumes when it applies rows of `step`. `newest` is the
+    /// newest time among these rows. A query's own `clock` is the maximum event time among the records that it sees.
+    #[inline]
+    fn clock_for_rows(&self, step: ReplayStep, newest: Timestamp) -> Timestamp {
+        let query = &self.queries.list[step.query as usize];
+        if matches!(step.visible, VisibleRows::HappenedBefore(_)) {
+            // The query sees rows by their event time, so the replay chooses the clock. A read fails if its time is too
+            // far behind the clock. One tick before `as_of` is safe even for features that exclude the current event,
+            // which are evaluated at that tick.
+            query.as_of - Span::TICK
+        } else if self.queries.view_of(query).table.is_some() {
+            // The clock of a table is its newest load, and its rows may be dated ahead of that.
+            query.clock
+        } else {
+            // Imported and backlog rows are visible from their own event time, so they can be newer than the query's
+            // clock.
+            query.clock.max(newest)
         }
     }
 
@@ -319,7 +336,8 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         self.shard.results.clear();
     }
 
-    /// Evaluates the queries before `step`, and begins it.
+    /// Starts all steps up to and including `step`. The beginning of a step ends the previous one, which then has all
+    /// its rows, so that its query is read.
     fn advance_to(&mut self, step: usize) {
         while self.begun <= step {
             if let Some(ended) = self.begun.checked_sub(1) {

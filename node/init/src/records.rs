@@ -1,4 +1,6 @@
 //! Samples the records of a log: finds their format, and decodes them as a node would.
+//!
+//! A node's decoder needs definitions, which do not exist yet. So a *trial decoder* is built from made-up ones.
 
 use std::sync::Arc;
 
@@ -133,33 +135,8 @@ fn decode(
 ) -> anyhow::Result<()> {
     let mut registry = OfflineSchemas::new(None, options.registry.clone());
     let found = registered_schemas(records, topic, options, &mut registry)?;
-    sample.format = match (found.first().map(|(_, schema)| &**schema), &options.schema) {
-        (Some(ParsedSchema::Avro(_)), _) => "avro".to_owned(),
-        (Some(ParsedSchema::Protobuf(_)), _) => "protobuf".to_owned(),
-        (Some(_), _) => bail!("the registry has no Avro or Protobuf schema for its records; check `--schema-registry`"),
-        (None, Some(schema)) => {
-            let kind = if serde_json::from_str::<Value>(schema).is_ok() { "avro" } else { "protobuf" };
-            let message = options.message.as_ref().map(|name| format!("message: {}, ", scalar(name)));
-            format!("{{ {kind}: {{ {}schema: {} }} }}", message.unwrap_or_default(), scalar(schema.trim()))
-        }
-        (None, None) => textual_format(records, options)?,
-    };
-
-    // List the paths of all values that the format can have.
-    let mut paths: Vec<(RecordPart, Vec<String>)> = Vec::new();
-    let mut add = |part, more: Vec<Vec<String>>| paths.extend(more.into_iter().map(|path| (part, path)));
-    match &trial_decoder(topic, &sample.format, &[])?.source_plan().format {
-        RecordFormat::Csv(csv) => add(RecordPart::Payload, csv.columns.iter().map(|name| vec![name.clone()]).collect()),
-        RecordFormat::Binary(format) => {
-            if let Some(schema) = &format.schema {
-                add(RecordPart::Payload, schemas::paths(schema));
-            }
-        }
-        _ => add(RecordPart::Payload, vec![vec![RecordFormat::TEXT_PATH.to_owned()]]),
-    }
-    for (part, schema) in &found {
-        add(*part, schemas::paths(schema));
-    }
+    sample.format = format_setting(records, &found, options)?;
+    let paths = value_paths(topic, &sample.format, &found)?;
 
     // Decode each record with one field for each path.
     let mut decoder = trial_decoder(topic, &sample.format, &paths)?;
@@ -174,6 +151,50 @@ fn decode(
         });
     }
     Ok(())
+}
+
+/// The YAML value of `format`. The format follows from the first registered schema, or else from the user's schema, or
+/// else from the text of the payloads.
+fn format_setting(
+    records: &[&SampledRecord],
+    registered: &[(RecordPart, Arc<ParsedSchema>)],
+    options: &InferenceOptions,
+) -> anyhow::Result<String> {
+    Ok(match (registered.first().map(|(_, schema)| &**schema), &options.schema) {
+        (Some(ParsedSchema::Avro(_)), _) => "avro".to_owned(),
+        (Some(ParsedSchema::Protobuf(_)), _) => "protobuf".to_owned(),
+        (Some(_), _) => bail!("the registry has no Avro or Protobuf schema for its records; check `--schema-registry`"),
+        (None, Some(schema)) => {
+            let kind = if serde_json::from_str::<Value>(schema).is_ok() { "avro" } else { "protobuf" };
+            let message = options.message.as_ref().map(|name| format!("message: {}, ", scalar(name)));
+            format!("{{ {kind}: {{ {}schema: {} }} }}", message.unwrap_or_default(), scalar(schema.trim()))
+        }
+        (None, None) => textual_format(records, options)?,
+    })
+}
+
+/// The paths of all values that a record in `format` can have.
+fn value_paths(
+    topic: &str,
+    format: &str,
+    registered: &[(RecordPart, Arc<ParsedSchema>)],
+) -> anyhow::Result<Vec<(RecordPart, Vec<String>)>> {
+    let mut paths: Vec<(RecordPart, Vec<String>)> = Vec::new();
+    let mut add = |part, more: Vec<Vec<String>>| paths.extend(more.into_iter().map(|path| (part, path)));
+    // This decoder is built only to have `format` parsed.
+    match &trial_decoder(topic, format, &[])?.source_plan().format {
+        RecordFormat::Csv(csv) => add(RecordPart::Payload, csv.columns.iter().map(|name| vec![name.clone()]).collect()),
+        RecordFormat::Binary(binary) => {
+            if let Some(schema) = &binary.schema {
+                add(RecordPart::Payload, schemas::paths(schema));
+            }
+        }
+        _ => add(RecordPart::Payload, vec![vec![RecordFormat::TEXT_PATH.to_owned()]]),
+    }
+    for (part, schema) in registered {
+        add(*part, schemas::paths(schema));
+    }
+    Ok(paths)
 }
 
 /// The schemas that the keys and payloads refer to by id; none if the user has supplied a schema.
@@ -246,7 +267,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
     ))
 }
 
-/// Builds a trial decoder whose first fields are the raw values at `paths`. Its last field is the record key, so that
+/// Builds a trial decoder whose first fields are the raw values at `paths`. The last field is the record key, so that
 /// the key's schema is loaded too.
 fn trial_decoder(topic: &str, format: &str, paths: &[(RecordPart, Vec<String>)]) -> anyhow::Result<RecordDecoder> {
     let text = format!(

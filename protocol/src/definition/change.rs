@@ -1,12 +1,16 @@
 //! Compares two consecutive plans and describes how each difference affects feature values.
 //!
-//! A plan is compiled definitions. The *results* of a view are its aggregated features, followed by its derived ones. A
-//! feature reads one *column* of a *ladder* (a set of stored aggregates), and each column aggregates one *measure* (a
-//! filter and an input). The id of the first measure identifies the view's source, keys and filter. A *pending* source
-//! is in the plan but not served.
+//! A *plan* is a compiled version of the definitions, and is numbered by its *control index*. `old` and `new` are the
+//! two plans, and `before` and `now` are the two versions of one object.
 //!
-//! Plans are numbered by their *control index*, and a column's `since` is the index of the plan that added it. A
-//! *derived source* adds looked-up values, its *inputs*, to the events of another source.
+//! The *results* of a view are its aggregated features, followed by its derived ones (formulas). The effect of a change
+//! depends on whether a feature can reuse stored state, which is found like this:
+//!
+//! ```text
+//! view.ladders[feature.ladder]     a set of stored aggregates
+//! ladder.columns[feature.column]   one aggregate; its `since` is the index of the plan that added it
+//! view.measures[column.measure]    what the column aggregates: a filter and an input
+//! ```
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -103,6 +107,7 @@ impl fmt::Display for ChangeEffect {
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
+    // A pending source is listed in a plan but not served, and so counts as absent.
     for source in new.sources.event_sources().filter(|source| !source.past.is_pending) {
         match old.sources.iter().find(|before| before.name == source.name && !before.past.is_pending) {
             None => found.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::FromEarliest),
@@ -143,7 +148,7 @@ fn effect_of_new_state(old: &Plan, new: &Plan, view: &ViewPlan) -> ChangeEffect 
     if new.sources.is_derived(view.source) { ChangeEffect::Fill } else { ChangeEffect::FromEarliest }
 }
 
-/// Identifies the events that a view aggregates, by its source, keys and filter.
+/// Identifies the events that a view aggregates. The id of its first measure depends on its source, keys and filter.
 fn selected_events(view: &ViewPlan) -> Option<ColumnId> {
     view.measures.first().map(|measure| measure.id)
 }
@@ -245,23 +250,26 @@ impl ChangeCollector {
             if before.every != now.every {
                 self.add(ChangeKind::Changed, format!("every of source {}", source.name), ChangeEffect::Immediate);
             }
+            self.lookup_inputs(source, before, now);
+        }
+    }
 
-            let subject = |derived: &DerivedPlan, input: &LookupInput| {
-                format!("lookup {}:{}.{}", source.name, derived.lookups[input.lookup].name, input.result)
-            };
-            // The id of an input changes with its definition. So a name that is both gone and added is one changed
-            // input.
-            let gone = before.inputs.iter().filter(|input| !now.has_input(input.id));
-            let mut gone: BTreeSet<String> = gone.map(|input| subject(before, input)).collect();
-            for added in now.inputs.iter().filter(|input| !before.has_input(input.id)).map(|input| subject(now, input))
-            {
-                let replaces_one = gone.remove(&added);
-                let kind = if replaces_one { ChangeKind::Changed } else { ChangeKind::Added };
-                self.add(kind, added, ChangeEffect::Fill);
-            }
-            for removed in gone {
-                self.add(ChangeKind::Removed, removed, ChangeEffect::Immediate);
-            }
+    /// Compares the *inputs* of a derived source: the looked-up values that it adds to the events of another source.
+    fn lookup_inputs(&mut self, source: &SourcePlan, before: &DerivedPlan, now: &DerivedPlan) {
+        let subject = |derived: &DerivedPlan, input: &LookupInput| {
+            format!("lookup {}:{}.{}", source.name, derived.lookups[input.lookup].name, input.result)
+        };
+        // The id of an input changes with its definition. So a name that is both gone and added is one changed
+        // input.
+        let gone = before.inputs.iter().filter(|input| !now.has_input(input.id));
+        let mut gone: BTreeSet<String> = gone.map(|input| subject(before, input)).collect();
+        for added in now.inputs.iter().filter(|input| !before.has_input(input.id)).map(|input| subject(now, input)) {
+            let replaces_one = gone.remove(&added);
+            let kind = if replaces_one { ChangeKind::Changed } else { ChangeKind::Added };
+            self.add(kind, added, ChangeEffect::Fill);
+        }
+        for removed in gone {
+            self.add(ChangeKind::Removed, removed, ChangeEffect::Immediate);
         }
     }
 
@@ -360,15 +368,8 @@ impl ChangeCollector {
             let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.declared_names(kind)));
             // A table is also a source, but is only reported as a view.
             for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
-                // Only a view has results, so both sets are empty for other objects.
-                let [old_results, new_results] = [old, new].map(|plan| {
-                    let view = plan.reads().readable_index(name).filter(|_| kind == ObjectKind::View);
-                    BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.reads().readable(view).results()))
-                });
-                let differs =
-                    |result: &&str| old.metadata.of_result(name, result) != new.metadata.of_result(name, result);
                 if old.metadata.of(kind, name) != new.metadata.of(kind, name)
-                    || old_results.intersection(&new_results).any(differs)
+                    || (kind == ObjectKind::View && has_other_result_metadata(old, new, name))
                 {
                     self.add(
                         ChangeKind::Changed,
@@ -453,6 +454,16 @@ impl ChangeCollector {
     }
 }
 
+/// Whether a result that the view `name` has in both plans differs in its metadata.
+fn has_other_result_metadata(old: &Plan, new: &Plan, name: &str) -> bool {
+    let [old_results, new_results] = [old, new].map(|plan| {
+        let view = plan.reads().readable_index(name);
+        BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.reads().readable(view).results()))
+    });
+    let differs = |result: &&str| old.metadata.of_result(name, result) != new.metadata.of_result(name, result);
+    old_results.intersection(&new_results).any(differs)
+}
+
 /// A sink in comparable form: without the indexes of views, results and fields, which shift when others are added. The
 /// sink's slots still identify these by name.
 pub(super) fn declared_sink(sink: &SinkPlan) -> SinkPlan {
@@ -518,20 +529,16 @@ fn joined_signature(plan: &Plan, view: &JoinedViewPlan) -> Vec<String> {
 
 /// The control index from which a result counts events. For a derived result, the latest among its inputs.
 fn start_index(view: &ViewPlan, result: usize) -> ControlIndex {
-    match view.features.get(result) {
-        Some(feature) => view.ladders[feature.ladder].columns[feature.column].since,
-        None => view
-            .derived
-            .get(result - view.features.len())
-            .into_iter()
-            .flat_map(|derived| derived.formula.inputs())
-            .filter_map(|(input, _)| match view.formula_input(input) {
-                FormulaInput::Result(used) => Some(start_index(view, used)),
-                FormulaInput::Request(_) => None,
-            })
-            .max()
-            .unwrap_or_default(),
+    if let Some(feature) = view.features.get(result) {
+        return view.ladders[feature.ladder].columns[feature.column].since;
     }
+
+    let Some(derived) = view.derived.get(result - view.features.len()) else { return ControlIndex::default() };
+    let input_starts = derived.formula.inputs().into_iter().filter_map(|(input, _)| match view.formula_input(input) {
+        FormulaInput::Result(used) => Some(start_index(view, used)),
+        FormulaInput::Request(_) => None,
+    });
+    input_starts.max().unwrap_or_default()
 }
 
 fn has_column(view: &ViewPlan, column: ColumnId) -> bool {

@@ -25,24 +25,35 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             found.extend(counted_snapshot(source, view));
         }
         found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
-        for (slot, used_as) in expressions(view).flat_map(Expression::inputs) {
-            let field = &source.fields[slot];
-            let is_used_as_number = used_as.domain().is_some();
-            if field.kind.is_none() && is_used_as_number {
-                found.insert(format!(
-                    "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 counts as 0 and 9.3e12 is left out; write {} to keep that, or another type",
-                    source.import_name(),
-                    field.name,
-                    typed_declaration(field, "decimal(6)")
-                ));
-            }
-        }
+        add_untyped_numbers(source, view, &mut found);
     }
 
     found.extend(deprecated_uses(plan));
     found.extend(plan.row_views.iter().flat_map(|rows| row_key_warnings(plan.source_of(rows), rows)));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
+    add_json_paths(plan, &mut found);
+    add_skipped_events(plan, &mut found);
+    found.into_iter().collect()
+}
 
+/// Warns about the fields that a view uses as numbers although they have no declared type.
+fn add_untyped_numbers(source: &SourcePlan, view: &ViewPlan, found: &mut BTreeSet<String>) {
+    for (slot, used_as) in expressions(view).flat_map(Expression::inputs) {
+        let field = &source.fields[slot];
+        let is_used_as_number = used_as.domain().is_some();
+        if field.kind.is_none() && is_used_as_number {
+            found.insert(format!(
+                "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 counts as 0 and 9.3e12 is left out; write {} to keep that, or another type",
+                source.import_name(),
+                field.name,
+                typed_declaration(field, "decimal(6)")
+            ));
+        }
+    }
+}
+
+/// Warns about paths such as `$.user.id`, in which `$` is taken as the name of a member.
+fn add_json_paths(plan: &Plan, found: &mut BTreeSet<String>) {
     for source in plan.sources.iter().filter(|source| !source.is_derived()) {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
@@ -58,7 +69,10 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             }
         }
     }
+}
 
+/// Warns about sinks that skip late events which their source accepts.
+fn add_skipped_events(plan: &Plan, found: &mut BTreeSet<String>) {
     // Only sinks that events trigger can skip an event. A Redis sink is a cache, which gets the newest values instead.
     for sink in plan.sinks.iter().filter(|sink| sink.follows_log()) {
         let source = &plan.sources[sink.source];
@@ -69,8 +83,6 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             ));
         }
     }
-
-    found.into_iter().collect()
 }
 
 /// Warns about a default that is never used. A default replaces only null, and some operators never return null.

@@ -154,22 +154,18 @@ pub(super) fn parse(document: &SchemaDocument) -> Result<ProtobufSchema, String>
     // After compilation, explicit and implied map entries look alike. So find the names that the text declares with
     // `message`. A schema may also be an encoded descriptor (`is_text` is false), in which all entries are explicit.
     let text = String::from_utf8_lossy(&document.content);
-    let words: Vec<&str> =
-        text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect();
-    let declared_names: BTreeSet<&str> =
-        words.windows(2).filter(|pair| pair[0] == "message").map(|pair| pair[1]).collect();
+    let declared_names = declared_message_names(&text);
 
     let mut builder = TableBuilder::default();
     builder.schema.has_new_import = has_new_import;
     builder.schema.top_level = file.messages().map(|message| builder.message_index(message)).collect();
-    // Converting a message may discover more messages, so continue until all discovered ones are converted.
-    while let Some(next) = builder.discovered.get(builder.schema.messages.len()).cloned() {
+    while let Some(next) = builder.next_unconverted() {
         let message = ProtobufMessage {
             nested: next.child_messages().map(|child| builder.message_index(child)).collect(),
             fields: next.fields().map(|field| builder.field(&field)).collect(),
             meaning: meaning(&next),
             full_name: next.full_name().to_owned(),
-            oneofs: next.oneofs().map(|oneof| builder.name_index(oneof.name())).collect(),
+            oneofs: next.oneofs().map(|oneof| builder.add_name(oneof.name())).collect(),
             is_implied: is_text && next.is_map_entry() && !declared_names.contains(next.name()),
         };
         builder.schema.messages.push(message);
@@ -177,6 +173,15 @@ pub(super) fn parse(document: &SchemaDocument) -> Result<ProtobufSchema, String>
     Ok(ProtobufSchema { own: builder.schema.find_own(), ..builder.schema })
 }
 
+/// The words that follow the keyword `message`.
+fn declared_message_names(text: &str) -> BTreeSet<&str> {
+    let words: Vec<&str> =
+        text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect();
+    words.windows(2).filter(|pair| pair[0] == "message").map(|pair| pair[1]).collect()
+}
+
+/// Builds the tables. A message gets its index when it is first mentioned, and is converted later, in the order of the
+/// indexes. Messages can therefore refer to each other in cycles.
 #[derive(Default)]
 struct TableBuilder {
     schema: ProtobufSchema,
@@ -187,6 +192,11 @@ struct TableBuilder {
 }
 
 impl TableBuilder {
+    /// The first discovered message that is not in `schema.messages` yet. Converting it may discover more.
+    fn next_unconverted(&self) -> Option<MessageDescriptor> {
+        self.discovered.get(self.schema.messages.len()).cloned()
+    }
+
     fn message_index(&mut self, message: MessageDescriptor) -> usize {
         *self.indexes.entry(message.full_name().to_owned()).or_insert_with(|| {
             self.discovered.push(message);
@@ -194,7 +204,8 @@ impl TableBuilder {
         })
     }
 
-    fn name_index(&mut self, name: &str) -> usize {
+    /// Appends to `field_names`, and returns the index.
+    fn add_name(&mut self, name: &str) -> usize {
         self.schema.field_names.push(name.to_owned());
         self.schema.field_names.len() - 1
     }
@@ -202,7 +213,7 @@ impl TableBuilder {
     fn field(&mut self, field: &FieldDescriptor) -> ProtobufField {
         ProtobufField {
             number: field.number(),
-            name: self.name_index(field.name()),
+            name: self.add_name(field.name()),
             of: self.field_type(field.kind()),
             is_repeated: field.is_list() || field.is_map(),
             has_presence: field.supports_presence(),

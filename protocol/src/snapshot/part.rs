@@ -1,8 +1,17 @@
 //! Writes a snapshot part block by block, and reads it whole or by byte range.
 //!
-//! A part is one file in the snapshot of a range of keys. A part consists of a magic number, compressed blocks of pages
-//! (entity states), the head (the range's log positions and counters), a block index, and a footer that locates the
-//! head and the index. `raw` means uncompressed, and `stored` compressed.
+//! A *part* is one file in the snapshot of a range of keys:
+//!
+//! ```text
+//! magic    the bytes FGRP
+//! blocks   pages (entity states) in order of key hash; each block is compressed by itself
+//! head     the range's log positions and counters, compressed
+//! index    for each block: its first hash, its lengths, its number of pages and its checksum
+//! footer   the lengths and checksums of head and index, the version, and the magic again
+//! ```
+//!
+//! A reader begins at the end: the footer locates the head and the index, and the index locates the blocks. In names,
+//! `raw` means uncompressed, and `stored` compressed.
 
 use std::io::{self, Read as _};
 use std::ops::Range;
@@ -207,7 +216,7 @@ impl PartFooter {
         })
     }
 
-    /// The byte range of head and index together.
+    /// The byte range from which a `PartIndex` is parsed. This range covers the head as well as the block index.
     #[must_use]
     pub fn index(&self) -> Range<u64> {
         self.head.start..self.index.end

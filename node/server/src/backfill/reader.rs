@@ -93,8 +93,10 @@ pub(super) fn run(
         state.is_filled.store(reader.fills.len() == backfill.fills.len(), Ordering::Relaxed);
 
         let stretches = reader.next_stretches(&positions);
-        // Nothing is left, or the shards have not activated the backfill yet. Pause without showing a reason.
-        if stretches.is_empty() || stretches == previous_stretches {
+        // A round has no effect if the shards have not activated the backfill yet, so the same stretches come up again.
+        let is_stalled = stretches == previous_stretches;
+        if stretches.is_empty() || is_stalled {
+            // `wait` pauses, and shows what is awaited. A stopped reader gets an error, which ends this loop.
             state.wait("")?;
         }
 
@@ -263,6 +265,8 @@ impl BackfillReader<'_> {
 }
 
 /// Decodes a record, with the looked-up values of `filled` for a derived source, and sends a frame if one is due.
+///
+/// Never returns `Break`, so the callers ignore the `ControlFlow` of their reads.
 fn process_record(
     record: &PastRecord<'_>,
     decoder: &mut BackfillDecoder,

@@ -57,18 +57,27 @@ impl HealthMonitor {
 
         let now = HealthHour::of(clock::wall());
         let can_store = self.is_stored();
+        self.forget_old_hours(now, can_store);
+        if can_store {
+            self.store_changed_hours().await;
+        }
+    }
+
+    fn forget_old_hours(&self, now: HealthHour, can_store: bool) {
         // `own` has this process's profiles by hour, each with a flag for changes that are not stored yet. Stored hours
         // can be read back, so only the current and the previous one stay in memory.
         self.own.lock().retain(|hour, (_, is_changed)| {
             let retained_hours = if can_store && !*is_changed { 1 } else { HOURS_IN_MEMORY };
             *hour >= now.earlier(retained_hours)
         });
+    }
 
+    async fn store_changed_hours(&self) {
         let changed: Vec<_> = self
             .own
             .lock()
             .iter()
-            .filter(|(_, (_, is_changed))| *is_changed && can_store)
+            .filter(|(_, (_, is_changed))| *is_changed)
             .map(|(hour, (profiles, _))| (*hour, profiles.clone()))
             .collect();
 
@@ -109,8 +118,8 @@ impl HealthMonitor {
         Ok(())
     }
 
-    /// Reads the profiles of the other nodes, unless that was done within `max_age`. Returns whether they are that
-    /// recent.
+    /// Reads the profiles of the other nodes, unless that was done within `max_age`. Returns false if the store does
+    /// not answer.
     pub(super) async fn read(&self, max_age: Duration) -> bool {
         let mut exchange = self.exchange.lock().await;
         let can_store = self.is_stored();

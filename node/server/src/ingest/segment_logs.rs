@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// the parent is out of date.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The table logs of a cluster. Each is followed while it is in use.
+/// The open logs of both kinds. A background task polls each log until its last user drops it.
 #[derive(Debug)]
 pub struct SegmentLogs {
     store: Arc<dyn ObjectStore>,
@@ -29,13 +29,13 @@ pub struct SegmentLogs {
     pub first_loads: Arc<FirstLoads>,
     open: Mutex<BTreeMap<PartitionId, Weak<SegmentLog>>>,
     /// The write interval (`every`) of each derived source.
-    pauses: Mutex<BTreeMap<SourceId, Duration>>,
+    write_intervals: Mutex<BTreeMap<SourceId, Duration>>,
 }
 
 impl SegmentLogs {
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>) -> Arc<Self> {
-        Arc::new(Self { store, first_loads: Arc::default(), open: Mutex::default(), pauses: Mutex::default() })
+        Arc::new(Self { store, first_loads: Arc::default(), open: Mutex::default(), write_intervals: Mutex::default() })
     }
 
     pub fn of(&self, source: SourceId) -> Arc<SegmentLog> {
@@ -57,7 +57,7 @@ impl SegmentLogs {
     }
 
     pub(crate) fn set_pause(&self, source: SourceId, every: Duration) {
-        self.pauses.lock().insert(source, every);
+        self.write_intervals.lock().insert(source, every);
     }
 
     fn find_or_open(&self, partition: PartitionId, start: impl FnOnce() -> Arc<SegmentLog>) -> Arc<SegmentLog> {
@@ -85,20 +85,10 @@ async fn follow(weak_log: Weak<SegmentLog>) {
 async fn follow_derived(logs: Arc<SegmentLogs>, weak_log: Weak<SegmentLog>) {
     let mut polled: Option<Instant> = None;
     while let Some(log) = weak_log.upgrade() {
-        let write_interval = logs.pauses.lock().get(&log.partition.source()).copied();
+        let write_interval = logs.write_intervals.lock().get(&log.partition.source()).copied();
         let check_interval = write_interval.map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(every / 2));
 
-        // `expected_end` is the end of the parent's partition.
-        let is_behind = log.end() < log.expected_end.load(Ordering::Relaxed) || log.obstacle().is_some();
-        let poll_interval = if is_behind {
-            // A local reader that waits for new segments needs them immediately. Without one, another node reads the
-            // log for this node, so slow polling is enough.
-            let is_awaited = log.is_awaited.swap(false, Ordering::Relaxed);
-            if is_awaited { Duration::ZERO } else { 2 * POLL_INTERVAL }
-        } else {
-            IDLE_POLL_INTERVAL
-        };
-
+        let poll_interval = choose_poll_interval(&log);
         if polled.is_none_or(|at| at.elapsed() >= poll_interval) {
             polled = Some(Instant::now());
             log.poll().await;
@@ -106,4 +96,19 @@ async fn follow_derived(logs: Arc<SegmentLogs>, weak_log: Weak<SegmentLog>) {
         drop(log);
         clock::next_tick(check_interval).await;
     }
+}
+
+/// The time that must lie between the last poll of a derived log and the next. Resets `is_awaited` if the log is
+/// behind.
+fn choose_poll_interval(log: &SegmentLog) -> Duration {
+    let parent_end = &log.expected_end;
+    let is_behind = log.end() < parent_end.load(Ordering::Relaxed) || log.obstacle().is_some();
+    if !is_behind {
+        return IDLE_POLL_INTERVAL;
+    }
+
+    // A local reader that waits for new segments needs them immediately. Without one, another node reads the log for
+    // this node, so slow polling is enough.
+    let is_awaited = log.is_awaited.swap(false, Ordering::Relaxed);
+    if is_awaited { Duration::ZERO } else { 2 * POLL_INTERVAL }
 }

@@ -1,7 +1,8 @@
 //! The values of all metrics, in one struct that the components share. [`crate::serve::monitoring`] sets those that are
 //! sampled at scrape time.
 //!
-//! `names` describes each metric. A *frame* is a batch of decoded rows from one partition.
+//! The module `names` has the name and the help text of each metric. A *family* is a metric with labels, and a *series*
+//! is its value for one combination of label values.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -51,7 +52,7 @@ pub(super) type SecondsCounter = Counter<f64, AtomicU64>;
 pub(super) type IntGauge = Gauge<u64, AtomicU64>;
 pub(super) type SecondsGauge = Gauge<f64, AtomicU64>;
 
-/// A stage in the processing of an event or a read.
+/// A stage in the processing of an event or a read. A *frame* is a batch of decoded rows from one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PipelineStage {
     /// From the record's log timestamp to its poll.
@@ -157,16 +158,19 @@ pub(crate) struct SampledMetrics {
     pub(crate) reply_bytes: IntGauge,
     pub(crate) halted: IntGauge,
     pub(crate) paused: IntGauge,
+    /// The bytes of entity state in memory, and on disk.
     pub(crate) state: [IntGauge; 2],
     pub(crate) budget: IntGauge,
     pub(crate) memory: [IntGauge; names::MEMORY_USES.len()],
     pub(crate) memory_limit: IntGauge,
     pub(crate) memory_needed: IntGauge,
+    /// The entities in memory, and those that are evicted to disk.
     pub(crate) actors: [IntGauge; 2],
     pub(crate) members: [IntGauge; MEMBER_STATES.len()],
     pub(crate) schemas: [IntGauge; 3],
     pub(crate) partitions: [IntGauge; 2],
     pub(crate) ranges: [IntGauge; 3],
+    /// The ranges that have moved to this node, and away from it.
     pub(crate) moves: [IntCounter; 2],
     pub(crate) move_pause: SecondsGauge,
     /// Snapshot writes that were not sent because the node's lease had ended.
@@ -207,10 +211,11 @@ pub(crate) struct SampledMetrics {
 }
 
 impl NodeMetrics {
-    /// Registers all metrics for the sources and views of `plan`. The metrics page lists them in this order.
+    /// Registers all metrics for the sources and views of `plan`. Each call of `registered`, `gauge`, `family` or
+    /// `series` registers one metric, and returns its handles.
     ///
-    /// The helpers `registered`, `gauge`, `family` and `series` each register one metric and return its handles. A
-    /// *family* is a metric with labels, and `of` returns its *series* for one combination of label values.
+    /// The metrics page follows the order of registration. Many handles are bound to locals first only for the sake of
+    /// that order.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let mut owned_registry = Registry::default();
@@ -288,10 +293,7 @@ impl NodeMetrics {
             epoch: gauge(registry, &names::RANGE_EPOCH),
             lease: gauge(registry, &names::LEASE_VALID),
             control_index: gauge(registry, &names::CONTROL_INDEX),
-            store: {
-                let requests = family(registry, &names::STORE_REQUESTS, IntCounter::default as fn() -> IntCounter);
-                ANSWERS.map(|(request, outcome)| of(&requests, &names::STORE_REQUESTS, &[request, outcome]))
-            },
+            store: store_request_counters(registry),
             store_bytes: series(registry, &names::STORE_BYTES, ["read", "written"]),
             store_billed: series(registry, &names::STORE_BILLED, ["write", "read"]),
             parts_read: series(registry, &names::PARTS_READ, ["disk", "store"]),
@@ -315,10 +317,7 @@ impl NodeMetrics {
             lifetime_limits: series(registry, &names::LIFETIME_LIMIT_USED, LifetimeLimit::ALL.map(LifetimeLimit::name)),
         };
 
-        let started = SecondsGauge::default();
-        started.set(seconds(Span(clock::wall().0)));
-        register(registry, &names::START_TIME, started);
-        register(registry, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
+        register_process_facts(registry);
 
         Self {
             sources,
@@ -441,6 +440,20 @@ pub(crate) fn encode_obstacles() -> Result<String, std::fmt::Error> {
     let mut text = String::new();
     text::encode(&mut text, &registry)?;
     Ok(text)
+}
+
+/// Registers a counter for each pair of request and outcome in `ANSWERS`.
+fn store_request_counters(registry: &mut Registry) -> [IntCounter; ANSWERS.len()] {
+    let requests = family(registry, &names::STORE_REQUESTS, IntCounter::default as fn() -> IntCounter);
+    ANSWERS.map(|(request, outcome)| of(&requests, &names::STORE_REQUESTS, &[request, outcome]))
+}
+
+/// Registers the start time and the version, which never change and so need no handles.
+fn register_process_facts(registry: &mut Registry) {
+    let started = SecondsGauge::default();
+    started.set(seconds(Span(clock::wall().0)));
+    register(registry, &names::START_TIME, started);
+    register(registry, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
 }
 
 fn read_histogram() -> AtomicHistogram {

@@ -158,19 +158,7 @@ fn insert(
 ) -> Result<usize, redb::Error> {
     let (Some(first), Some(last)) = (added.first(), added.last()) else { return Ok(0) };
     let partition = first.partition.0;
-
-    let mut overlapped = Vec::new();
-    for stored in table.range((partition, first.offset)..=(partition, Offset::MAX))? {
-        let (key, value) = stored?;
-        let letters = decode(&key, value.value())?;
-        if letters.first().is_some_and(|dead_letter| dead_letter.offset > last.offset) {
-            break;
-        }
-        overlapped.push(letters);
-    }
-    for last_of_entry in overlapped.iter().filter_map(|letters| letters.last()) {
-        table.remove((partition, last_of_entry.offset))?;
-    }
+    let overlapped = take_overlapping(table, partition, first.offset, last.offset)?;
 
     // The sort is stable, so an added dead letter replaces a stored one with the same offset.
     let mut merged: Vec<&DeadLetter> = added.iter().copied().chain(overlapped.iter().flatten()).collect();
@@ -191,6 +179,30 @@ fn insert(
         remaining = rest;
     }
     Ok(entries)
+}
+
+/// Removes the entries that overlap the offsets `first..=last`, and returns the dead letters of each.
+fn take_overlapping(
+    table: &mut Table<'_, (u32, u64), &[u8]>,
+    partition: u32,
+    first: Offset,
+    last: Offset,
+) -> Result<Vec<Vec<DeadLetter>>, redb::Error> {
+    let mut overlapped = Vec::new();
+    // A key tells only where its entry ends. So read on until an entry turns out to begin after `last`.
+    for stored in table.range((partition, first)..=(partition, Offset::MAX))? {
+        let (key, value) = stored?;
+        let letters = decode(&key, value.value())?;
+        if letters.first().is_some_and(|dead_letter| dead_letter.offset > last) {
+            break;
+        }
+        overlapped.push(letters);
+    }
+
+    for last_of_entry in overlapped.iter().filter_map(|letters| letters.last()) {
+        table.remove((partition, last_of_entry.offset))?;
+    }
+    Ok(overlapped)
 }
 
 fn decode(key: &AccessGuard<'_, (u32, u64)>, entry: &[u8]) -> Result<Vec<DeadLetter>, redb::Error> {

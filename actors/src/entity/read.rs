@@ -22,10 +22,10 @@ use std::ops::Range;
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 use featuregrid_protocol::time::Timestamp;
 
-use super::tiles::TileSlice;
 use super::merge_cache::{CACHED_TILES_MIN, MergeCache, SegmentId};
 use super::page::{EntityPage, PageMemory};
 use super::raw::{RawRow, RawRows};
+use super::tiles::TileSlice;
 use crate::aggregate::{CellForm, merge};
 use crate::window::{
     LadderShape, PassInterval, SessionExtent, SessionPiece, WindowGroup, WindowPass, WindowResults, WindowTail,

@@ -124,7 +124,7 @@ impl TableLoader {
         VersionClock::new(self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time), from.at_end, now)
     }
 
-    /// Copies the records between `from` and the end of the topic.
+    /// Loads the records between `from` and the end of the topic.
     fn follow(
         &mut self,
         ports: &impl LoaderPorts,

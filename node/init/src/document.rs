@@ -158,7 +158,7 @@ fn missing_time_warning(time: &InferredTime, source: &InferredSource) -> Option<
     ))
 }
 
-/// Begins the definition of the source or the table, up to its fields.
+/// Starts the definition of the source or the table, up to its fields.
 fn write_source_settings(source: &InferredSource, name: &str, topic: &str, entity: &str, lines: &mut CommentedLines) {
     let is_table = source.kind.time().is_none();
     lines.add(if is_table { "tables:" } else { "sources:" });

@@ -31,7 +31,7 @@ impl<'p> ReadableView<'p> {
 
 impl ViewPlan {
     /// The field names of a sequence, such as `item` and `price` for `recent`. Empty if there is no such sequence, or
-    /// if it returns a single record instead of a list, as `max_by` does without `n`.
+    /// if it returns a single record instead of a list, like `max_by` without `n`.
     #[must_use]
     pub fn sequence_fields(&self, sequence: &str) -> Vec<String> {
         let list_names = self.features.iter().enumerate().filter_map(|(index, feature)| {

@@ -90,16 +90,9 @@ impl SinkPositions {
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|(sink, table)| {
-            table
-                .0
-                .iter()
-                .all(|(range, (version, _))| self.version_of(sink, *range).is_some_and(|known| known >= *version))
+            let known_version = |range: &RangeId| self.0.get(sink)?.0.get(range).map(|(version, _)| *version);
+            table.0.iter().all(|(range, (version, _))| known_version(range).is_some_and(|known| known >= *version))
         })
-    }
-
-    fn version_of(&self, sink: &(String, ControlIndex), range: RangeId) -> Option<PositionVersion> {
-        let table = self.0.get(sink)?;
-        table.0.get(&range).map(|(version, _)| *version)
     }
 
     pub fn merge(&mut self, other: Self) {

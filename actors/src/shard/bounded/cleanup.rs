@@ -37,7 +37,7 @@ enum CleanupStage {
     Idle,
     /// Checks the evicted records: the remaining `hashes` of the current range, then the remaining `ranges`.
     Reading { ranges: Vec<RangeId>, hashes: Vec<KeyHash> },
-    /// Copies the remaining records to new storage.
+    /// Writes the remaining records to new storage.
     Copying,
 }
 

@@ -173,7 +173,8 @@ impl<'p> ImportBlock<'p> {
 
         let mut rows = Vec::new();
         let mut rest = &frames[..];
-        while let Some((time, after_time)) = rest.split_first_chunk() {
+        while !rest.is_empty() {
+            let (time, after_time) = rest.split_first_chunk().with_context(damaged)?;
             let (length_bytes, after_length) = after_time.split_first_chunk().with_context(damaged)?;
             let length = u32::from_le_bytes(*length_bytes) as usize;
             let start = frames.len() - after_length.len();
@@ -262,6 +263,16 @@ mod tests {
             assert_eq!(row.encode().unwrap(), stored);
             let read: ImportedRow<'_> = codec::decode_body(stored, ROW).unwrap();
             assert_eq!(read, row);
+        }
+    }
+
+    #[test]
+    fn file_that_ends_inside_a_frame_is_damaged() {
+        // Twelve zeros are a frame without a payload.
+        for length in 12..=24 {
+            let reader = ImportReader { source: SourceId(0), tables: Vec::new() };
+            let file = zstd::encode_all(&[0; 24][..length], 1).unwrap();
+            assert_eq!(ImportBlock::new(reader, PathBuf::new(), 0, &file).is_ok(), length % 12 == 0);
         }
     }
 }

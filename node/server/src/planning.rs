@@ -4,9 +4,11 @@
 //! - `past`: finds which past events the event history and the log still contain.
 //! - `import`: turns uploaded event files into such a request.
 //! - `seam`: checks that no events fall between an import and the topic, whose events `event_times` scans.
+//! - `expired_rows`: warns if a table needs rows that it has skipped as expired.
 //! - `local_topics`: additional checks for a node without Kafka.
 
 mod event_times;
+mod expired_rows;
 mod import;
 mod local_topics;
 mod past;

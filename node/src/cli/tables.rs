@@ -184,6 +184,7 @@ fn show_pruned(name: &str, summary: &v1::TableSummary, took_one_call: bool) {
         // After several calls, the last load may not be the one that has withdrawn the rows.
         _ => say!("{}: {} stale rows remain", name, summary.stale_rows),
     }
+    say!("{}: rows of files that are gone no longer count, also in training sets as happened", name);
 }
 
 fn show(tables: &[v1::TableSummary], output: OutputFormat) {

@@ -64,7 +64,8 @@ def test_change_remembers_expired_rows_until_a_prune(servers):
     t.sync()
     t.sync(files={"t/old": None})
     for ttl in ("ttl: 1d", "ttl: 30d"):
-        t.apply(table("timestamp: ts", ttl, fields=fields))
+        applied = t.apply(table("timestamp: ts", ttl, fields=fields))
+        assert ("has never loaded some rows" in applied.stderr) == (ttl == "ttl: 30d")
         assert "past their `ttl`" in train().stderr
     t.sync("--prune", files=files)
     assert train().rows == [{"v": 1, "w": 1}]

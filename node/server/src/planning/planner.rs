@@ -112,7 +112,8 @@ struct BackfillDraft<'a> {
 impl ChangePlanner {
     /// Plans the change, without side effects. The entry is a backfill only if the current state is insufficient.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
-        let planned = self.plan_entry(served, change).await?;
+        let mut planned = self.plan_entry(served, change).await?;
+        self.warn_of_expired_rows(&mut planned).await?;
         self.check_local_topics(planned, change).await
     }
 
@@ -123,7 +124,8 @@ impl ChangePlanner {
         change: &ChangeRequest,
     ) -> Result<PlannedChange, ClassifiedError> {
         let target = change.definitions.plan_from_now(&served, self.services.plans.format_level())?;
-        let planned = PlannedChange::immediate(served, target, change.definitions.text());
+        let mut planned = PlannedChange::immediate(served, target, change.definitions.text());
+        self.warn_of_expired_rows(&mut planned).await?;
         self.check_local_topics(planned, change).await
     }
 

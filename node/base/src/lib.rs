@@ -13,6 +13,7 @@
 //! | [`crash`] | crash points for durability tests |
 //! | [`output_file`] | files that appear complete or not at all |
 //! | [`text_file`], [`reload`] | small text files; values that are reloaded when their file changes, such as secrets |
+//! | [`secrets`] | which names and values of settings may be printed |
 //! | [`convert`] | values as JSON and protobuf |
 //! | [`terminal`] | standard output of commands |
 //! | [`clock`], [`entropy`] | time and random bytes |
@@ -30,6 +31,7 @@ pub mod obstacles;
 pub mod output_file;
 pub mod reload;
 pub mod retry;
+pub mod secrets;
 pub mod tasks;
 pub mod terminal;
 pub mod text_file;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use featuregrid_base::secrets::{may_contain_secret, printable_name};
 use featuregrid_protocol::diagnostics::suggest;
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
@@ -95,9 +96,9 @@ impl KafkaSettings {
                 .split_once('=')
                 .map(|(name, value)| (name.trim(), value.trim()))
                 .filter(|(name, _)| !name.is_empty())
-                .ok_or_else(|| KafkaSettingsError::Malformed(redacted(pair)))?;
+                .ok_or_else(|| KafkaSettingsError::Malformed(redacted(&printable_name(pair.trim()))))?;
             if settings.insert(name.to_owned(), value.to_owned()).is_some() {
-                return Err(KafkaSettingsError::Duplicate(name.to_owned()));
+                return Err(KafkaSettingsError::Duplicate(printable_name(name)));
             }
         }
         let settings = Self(settings);
@@ -139,7 +140,10 @@ impl KafkaSettings {
 
     /// Every setting, secrets hidden.
     pub fn shown(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), if Self::is_secret(name) { HIDDEN } else { value.as_str() }))
+        self.0.iter().map(|(name, value)| {
+            let is_hidden = Self::is_secret(name) || may_contain_secret(value);
+            (name.as_str(), if is_hidden { HIDDEN } else { value.as_str() })
+        })
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
@@ -167,6 +171,10 @@ impl fmt::Debug for KafkaSettings {
 /// Converts a configuration error of librdkafka.
 pub(super) fn refused(error: &KafkaError) -> KafkaSettingsError {
     let why = match error {
+        // librdkafka quotes an invalid value, or a part of the value.
+        KafkaError::ClientConfig(_, _, name, value) if may_contain_secret(value) => {
+            format!("{name}: the value is not valid; write one NAME=VALUE per flag or line")
+        }
         // The binding's message would include the value, which may be a secret.
         KafkaError::ClientConfig(_, message, name, _) => format!("{name}: {message}"),
         KafkaError::ClientCreation(message) => message.clone(),
@@ -188,7 +196,7 @@ fn unknown(name: &str) -> KafkaSettingsError {
         Some(near) => format!("did you mean `{near}`?"),
         None => "CONFIGURATION.md of librdkafka lists all settings".to_owned(),
     };
-    KafkaSettingsError::Unknown { name: name.to_owned(), advice }
+    KafkaSettingsError::Unknown { name: printable_name(name), advice }
 }
 
 #[cfg(test)]

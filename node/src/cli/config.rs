@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use featuregrid_base::say;
-use featuregrid_server::config::{EffectiveSettings, reference, schema};
+use featuregrid_server::config::{EffectiveSettings, reference, registry_settings, schema};
 use serde_json::json;
 
 use super::output::{OutputFormat, table};
@@ -56,6 +56,7 @@ pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
             table(&["setting", "value", "from"], &effective.iter().map(row).collect::<Vec<_>>());
         }
     }
+    registry_settings(&effective)?;
     Ok(ExitCode::SUCCESS)
 }
 

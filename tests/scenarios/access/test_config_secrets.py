@@ -13,6 +13,15 @@ FAULTY = {
     "endpoint_with_password": "store:\n  endpoint: http://me:swordfish@127.0.0.1:1\n",
     "bucket_with_password": "store:\n  url: s3://me:swordfish@bucket\n",
     "registry_with_password": "schema_registry:\n  url: http://me:swordfish@127.0.0.1:1\n",
+    "endpoint_without_scheme": "store:\n  endpoint: me:swordfish@127.0.0.1:1\n",
+    "endpoint_with_query": "store:\n  endpoint: http://127.0.0.1:1/?token=swordfish\n",
+    "registry_without_scheme": "schema_registry:\n  url: me:swordfish@127.0.0.1:1\n",
+    "broker_with_password": "kafka:\n  brokers: me:swordfish@127.0.0.1:1\n",
+    "broker_password_with_comma": "kafka:\n  brokers: me:a,swordfish,b@127.0.0.1:1\n",
+    "missing_space": "schema_registry:\n  {proxy:http://me:swordfish@127.0.0.1:1}\n",
+    "missing_space_in_connection": "connections:\n  hook: {url:http://me:swordfish@127.0.0.1:1}\n",
+    "user_with_password": "schema_registry:\n  user: me:swordfish\n",
+    "misspelled_user": "schema_registry:\n  usr: me:swordfish\n",
 }
 
 
@@ -23,3 +32,33 @@ def test_faulty_line_with_a_secret_is_not_quoted(servers, mistake):
     done = featuregrid("config", "show", "--effective", "--config", file, check=False)
     assert "swordfish" not in done.stdout + done.stderr
     assert "node.yaml:2" in done.stdout + done.stderr
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("name", "rest"),
+    [
+        ("sasl.password", ":swordfish"),
+        ("sasl.password", ": swordfish=="),
+        ("sasl.username", "=me,sasl.password=swordfish"),
+        ("security.protocol", "=SASL_SSL,sasl.password=swordfish"),
+    ],
+)
+def test_mistyped_kafka_setting_shows_only_the_name(name, rest):
+    done = featuregrid("config", "show", "--effective", "--kafka-setting", name + rest, check=False)
+    assert "swordfish" not in done.stdout + done.stderr
+    assert name in done.stdout + done.stderr
+
+
+@pytest.mark.quick
+def test_addresses_stay_visible():
+    brokers = "127.0.0.1:1,[::1]:2"
+    assert brokers in featuregrid("config", "show", "--effective", "--brokers", brokers).stdout
+
+
+@pytest.mark.quick
+def test_registry_url_with_a_query_is_refused():
+    url = "http://127.0.0.1:1/?token=swordfish"
+    done = featuregrid("config", "show", "--effective", "--schema-registry", url, check=False)
+    assert done.returncode == 1
+    assert "swordfish" not in done.stdout + done.stderr

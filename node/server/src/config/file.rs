@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use featuregrid_base::secrets::printable_name;
 use featuregrid_protocol::diagnostics::location::{LocatedText, LocatedValue, TextLocation, YamlStyle};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
@@ -59,6 +60,7 @@ fn collect(
             let name = path.iter().map(|key| key.value.as_str()).collect::<Vec<_>>().join(".");
             let is_new = seen.insert(name.clone());
             if !is_new {
+                let name = printable_name(&name);
                 return Err(LocatedText { at: key.at, value: format!("`{name}` is set twice; remove one") });
             }
 

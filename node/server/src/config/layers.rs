@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use featuregrid_kafka::{HIDDEN, KafkaSettings};
+use featuregrid_base::secrets::{may_contain_secret, printable_name};
+use featuregrid_kafka::KafkaSettings;
 use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation};
 
 use super::ConfigError;
 use super::catalogue::sinks::CONNECTION_KEYS;
 use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
 use super::file::{self, ConfigEntry};
-use super::values::{SettingKind, has_credentials};
+use super::values::SettingKind;
 
 /// The setting that groups all librdkafka settings.
 const KAFKA: &str = "kafka.settings";
@@ -139,7 +140,7 @@ impl EffectiveSettings {
         let mut all = Vec::new();
         for setting in settings() {
             if setting.name == KAFKA && !self.kafka.is_empty() {
-                all.extend(self.kafka().map(|(name, value)| (format!("{KAFKA}.{name}"), value)));
+                all.extend(self.kafka().map(|(name, value)| (format!("{KAFKA}.{}", printable_name(name)), value)));
             } else if let Some(value) = self.values.get(setting.name) {
                 all.push((setting.name.to_owned(), value));
             }
@@ -164,7 +165,7 @@ impl SettingsMerger {
     fn file(&mut self, name: &str, text: &str) {
         let origin = |line| SettingOrigin::File { file: name.to_owned(), line };
         let quote = |line: usize| {
-            let shown = text.lines().nth(line - 1).filter(|content| !may_contain_secret(content));
+            let shown = text.lines().nth(line - 1).filter(|content| !is_sensitive_line(content));
             shown.map_or_else(String::new, |content| format!("\n  {line} | {content}"))
         };
 
@@ -187,6 +188,7 @@ impl SettingsMerger {
                 None if value.is_none() && is_section(&key) => {}
                 None => {
                     let meant = advice(&key, |setting| setting.name.to_owned());
+                    let key = printable_name(&key);
                     self.errors.push(format!("{place}there is no setting `{key}`; {meant}{}", quote(line)))
                 }
                 Some(setting) => self.put_setting(setting, value, origin(line), &place, &quote(line)),
@@ -261,6 +263,7 @@ impl SettingsMerger {
         let key = name.splitn(3, '.').nth(2);
         let Some((_, kind, _)) = CONNECTION_KEYS.into_iter().find(|(known, ..)| key == Some(known)) else {
             let keys = CONNECTION_KEYS.map(|(key, ..)| key).join(", ");
+            let name = printable_name(&name);
             return self.errors.push(format!("{place}there is no setting `{name}`; a connection has the keys {keys}"));
         };
 
@@ -290,7 +293,6 @@ impl SettingsMerger {
         if let Some(value) = &value
             && let Err(why) = setting.kind.check(value)
         {
-            let why = if has_credentials(value) { why.replace(value.as_str(), HIDDEN) } else { why };
             self.errors.push(format!("{place}{}: {why}{line}", setting.name));
             return;
         }
@@ -314,9 +316,11 @@ impl SettingsMerger {
 }
 
 /// A line without a key may continue a secret of several lines.
-fn may_contain_secret(line: &str) -> bool {
+fn is_sensitive_line(line: &str) -> bool {
     let line = line.to_lowercase();
-    !line.contains(':') || SECRET_FRAGMENTS.iter().any(|fragment| line.contains(fragment))
+    !line.contains(':')
+        || SECRET_FRAGMENTS.iter().any(|fragment| line.contains(fragment))
+        || line.split(": ").any(may_contain_secret)
 }
 
 fn is_section(name: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The kinds of values that settings have, and their validation.
 
 use featuregrid_base::memory::parse_size;
+use featuregrid_base::secrets::may_contain_secret;
 use featuregrid_kafka::{HIDDEN, KafkaSettings};
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::time::Span;
@@ -55,8 +56,21 @@ pub enum SettingKind {
 }
 
 impl SettingKind {
-    /// Validates `text`. The error explains what is wrong and what to write instead.
+    /// Validates `text`. The error explains what is wrong and what to write instead, and quotes no secret.
     pub(super) fn check(self, text: &str) -> Result<(), String> {
+        let Err(why) = self.validate(text) else { return Ok(()) };
+        // The errors of Kafka settings are already redacted.
+        if self == Self::KafkaSettings || !may_contain_secret(text) {
+            return Err(why);
+        }
+        // The error may quote only a part of the text, and that part may contain backticks.
+        match (why.split_once('`'), why.rsplit_once('`')) {
+            (Some((before, _)), Some((_, after))) => Err(format!("{before}`{HIDDEN}`{after}")),
+            _ => Err(why.replace(text, HIDDEN)),
+        }
+    }
+
+    fn validate(self, text: &str) -> Result<(), String> {
         match self {
             Self::Text if text.trim().is_empty() => Err("is empty; write a value, or ~ to unset it".to_owned()),
             Self::Text | Self::Lines | Self::Secret => Ok(()),
@@ -110,21 +124,17 @@ impl SettingKind {
     pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
-            _ if has_credentials(text) => HIDDEN.to_owned(),
+            _ if may_contain_secret(text) => HIDDEN.to_owned(),
             _ => text.to_owned(),
         }
     }
 }
 
-/// Whether `text` looks like `SCHEME://USER:PASSWORD@HOST`. The password may contain unescaped slashes.
-pub(super) fn has_credentials(text: &str) -> bool {
-    text.split_once("://").is_some_and(|(scheme, rest)| scheme != "file" && rest.contains('@'))
-}
-
 fn address(text: &str) -> Result<(), String> {
     let port = text.rsplit_once(':').filter(|(host, _)| !host.is_empty()).map(|(_, port)| port.parse::<u16>());
     match port {
-        Some(Ok(_)) => Ok(()),
+        // Addresses appear in logs, so they must not include credentials.
+        Some(Ok(_)) if !text.contains(['@', '?', '=']) => Ok(()),
         _ => Err(format!("`{text}` is not HOST:PORT; write, for example, 127.0.0.1:7450")),
     }
 }

@@ -1,0 +1,35 @@
+//! Decides which parts of a configuration may be printed. A typo can put a secret into any name or value, so the
+//! decision depends on the shape of the text.
+
+/// Local paths and AWS identifiers use punctuation freely, and have no place for credentials.
+const HARMLESS_PREFIXES: &[&str] = &["/", "./", "../", "file:///", "arn:", "aws:"];
+
+/// Whether `value` has punctuation that can attach a secret: `@`, `?`, `=`, or a colon that is not part of an address.
+#[must_use]
+pub fn may_contain_secret(value: &str) -> bool {
+    if value.contains('=') {
+        return true;
+    }
+    let is_harmless = HARMLESS_PREFIXES.iter().any(|prefix| value.starts_with(*prefix));
+    !is_harmless && (value.contains(['@', '?']) || value.split(['[', ']']).any(has_stray_colon))
+}
+
+/// Whether a colon outside an IPv6 address is followed by anything but a port or a slash.
+fn has_stray_colon(text: &str) -> bool {
+    if text.parse::<std::net::Ipv6Addr>().is_ok() {
+        return false;
+    }
+    text.split(':').skip(1).any(|rest| {
+        let port = rest.trim_start().split(['/', ',', ' ', '\n', '"', '\'']).next().unwrap_or_default();
+        !port.bytes().all(|byte| byte.is_ascii_digit())
+    })
+}
+
+/// Cuts `name` at the first character that no setting's name has, because the rest may be the setting's value.
+#[must_use]
+pub fn printable_name(name: &str) -> String {
+    match name.split_once(|character: char| !character.is_alphanumeric() && !matches!(character, '.' | '_' | '-')) {
+        Some((start, _)) => format!("{start}..."),
+        None => name.to_owned(),
+    }
+}

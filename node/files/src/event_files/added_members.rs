@@ -3,8 +3,9 @@
 //!
 //! For example, take a field `total` with the path `amount`. The field reads the member `amount`. If a row lacks that
 //! member, the value comes from its *alias* `Amount`, in a tabular file also from `total`, or else from a folder such
-//! as `amount=5`.
+//! as `amount=5`. A path such as `order.total` may have an alias at each step, or be a single flat key.
 
+use anyhow::bail;
 use featuregrid_protocol::plan::{PathStep, RecordPart};
 
 use super::EventFile;
@@ -25,8 +26,12 @@ pub(super) struct AddedMembers<'a> {
 
 struct DeclaredMember<'a> {
     name: &'a str,
-    /// The name as a JSON key: `"name":`.
-    key: String,
+    /// The steps of the field's path before any list index, beginning with `name`.
+    path: Vec<&'a str>,
+    /// Each step as a JSON key: `"name":`.
+    keys: Vec<String>,
+    /// The top-level names that may stand for a whole nested path, best first.
+    flat_names: Vec<String>,
     /// The name of the field that reads the member. A tabular file may use this name instead.
     field: Option<&'a str>,
     /// The value from a folder name, if any.
@@ -48,7 +53,15 @@ impl<'a> DeclaredMember<'a> {
             });
             let reads_whole_member = rest.is_empty();
             let field_name = (is_tabular && reads_whole_member).then_some(name);
-            Some(Self { name: step, key: format!("\"{step}\":"), field: field_name, constant })
+
+            let path: Vec<&str> = field.path.iter().map_while(PathStep::name).collect();
+            let is_exploded = file.source.explode.as_deref().is_some_and(|list| field.path.starts_with(list));
+            let mut flat_names = Vec::new();
+            if !reads_whole_member && !is_exploded && path.len() == field.path.len() {
+                flat_names.push(path.join("."));
+                flat_names.extend(is_tabular.then(|| name.to_owned()));
+            }
+            Some(Self { name: step, keys: json_keys(&path), path, flat_names, field: field_name, constant })
         });
         declared.collect()
     }
@@ -66,39 +79,59 @@ impl<'a> AddedMembers<'a> {
         let added = Self { declared: DeclaredMember::all(file, is_tabular), expects_additions: false };
 
         for member in added.declared.iter().filter(|member| !is_tabular && !first.contains_key(member.name)) {
-            if let Some(alias) = added.alias(member, first) {
+            // An ambiguous name is reported with its line when the row is read.
+            if let Ok(Some(alias)) = added.alias(&[], [member.name], first) {
                 let warning = format!("`{alias}` is read as `{}`; in a topic, names must match exactly", member.name);
                 feed.warn(file.path(), warning)?;
             }
         }
 
-        let expects_additions = !added.missing_in(first).is_empty();
+        let expects_additions = added.missing_in(first).is_ok_and(|missing| !missing.is_empty());
         Ok(Self { expects_additions, ..added })
     }
 
-    /// The undeclared member of `row` whose name resembles the name of `member` or of its field.
-    fn alias<'r>(&self, member: &DeclaredMember<'_>, row: &'r JsonMembers<'_>) -> Option<&'r String> {
-        let unused = row.keys().filter(|name| self.declared.iter().all(|declared| declared.name != *name));
-        let find = |name: &str| {
-            let position = names::find(unused.clone(), name)?;
-            unused.clone().nth(position)
+    /// The undeclared member of `object` that resembles the earliest of the `wanted` names. `parent` is the path of
+    /// `object`. Fails if several members fit equally well.
+    fn alias<'r>(
+        &self,
+        parent: &[&str],
+        wanted: impl IntoIterator<Item = impl AsRef<str>>,
+        object: &'r JsonMembers<'_>,
+    ) -> anyhow::Result<Option<&'r str>> {
+        let is_declared = |key: &str| {
+            self.declared
+                .iter()
+                .any(|member| member.path.starts_with(parent) && member.path.get(parent.len()) == Some(&key))
         };
-        find(member.name).or_else(|| find(member.field?))
+        for name in wanted {
+            let name: &str = name.as_ref();
+            let keys = object.keys().map(String::as_str);
+            let alike: Vec<&str> = keys.filter(|key| names::are_alike(key, name) && !is_declared(key)).collect();
+            match names::find(alike.iter(), name) {
+                Some(position) => return Ok(Some(alike[position])),
+                None if alike.is_empty() => {}
+                None => bail!("several members could be `{name}`: {}; keep only one", names::listed(alike.iter())),
+            }
+        }
+        Ok(None)
     }
 
-    /// The declared members that `row` lacks and for which a value is available.
-    fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> Vec<(&'r str, TableCell<'r>)> {
-        let missing = self.declared.iter().filter(|member| !row.contains_key(member.name));
-        let value = |member: &'r DeclaredMember<'a>| match self.alias(member, row) {
-            // `Nested` holds JSON text, which is written out unchanged.
-            Some(alias) => Some(TableCell::Nested(row[alias].get().into())),
-            None => member.constant.clone(),
-        };
-        missing.filter_map(|member| Some((member.name, value(member)?))).collect()
+    /// The declared top-level members that `row` lacks and for which a value is available.
+    fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> anyhow::Result<Vec<(&'r str, TableCell<'r>)>> {
+        let mut missing = Vec::new();
+        for member in self.declared.iter().filter(|member| !row.contains_key(member.name)) {
+            let value = match self.alias(&[], [member.name].into_iter().chain(member.field), row)? {
+                // `Nested` holds JSON text, which is written out unchanged.
+                Some(alias) => Some(TableCell::Nested(row[alias].get().into())),
+                None => member.constant.clone(),
+            };
+            missing.extend(value.map(|value| (member.name, value)));
+        }
+        Ok(missing)
     }
 
-    /// Whether the top level of `payload` has all declared members. Unusual spacing or escapes give a false negative,
-    /// which only costs time.
+    /// Whether `payload` has all declared paths. Unusual spacing or escapes give a false negative, which only costs
+    /// time.
     fn has_all_members(&self, payload: &str) -> bool {
         if self.declared.is_empty() {
             return true;
@@ -107,42 +140,94 @@ impl<'a> AddedMembers<'a> {
         // The text between the first `{` and the second has only top-level keys, so most rows need only a substring
         // search there.
         let flat_part = payload.split('{').nth(1).unwrap_or_default();
-        self.declared.iter().all(|member| flat_part.contains(&member.key) || has_top_level_key(payload, &member.key))
+        self.declared.iter().all(|member| match member.keys.as_slice() {
+            [key] if flat_part.contains(key.as_str()) => true,
+            keys => has_path(payload, keys),
+        })
     }
 
     /// The payload with the added members, or `None` if none are added. Every row is checked, because writers such as
-    /// Spark omit null members, so the first row need not show all names.
-    pub(super) fn extend(&self, payload: &str) -> Option<String> {
+    /// Spark omit null members, so the first row need not show all names. Fails if a name is ambiguous.
+    pub(super) fn extend(&self, payload: &str) -> anyhow::Result<Option<String>> {
         if !self.expects_additions && self.has_all_members(payload) {
-            return None;
+            return Ok(None);
         }
 
-        let row = members(payload).ok()?;
-        let added = self.missing_in(&row);
-        if added.is_empty() {
-            return None;
-        }
+        let Ok(row) = members(payload) else { return Ok(None) };
+        let added = self.missing_in(&row)?;
         let existing = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
-        Some(json_object(added.into_iter().chain(existing)))
+        let mut extended = if added.is_empty() { None } else { Some(json_object(added.into_iter().chain(existing))) };
+
+        for member in self.declared.iter().filter(|member| member.path.len() > 1) {
+            let current = extended.as_deref().unwrap_or(payload);
+            if !has_path(current, &member.keys) {
+                let flat_value = self.alias(&[], &member.flat_names, &row)?.map(|alias| row[alias].get());
+                let completed = self.add_path(current, &member.path, 0, flat_value)?;
+                extended = completed.or(extended);
+            }
+        }
+        Ok(extended)
+    }
+
+    /// Adds the steps of `path` from `depth` on to the object `json`, with the value of an alias, or else with
+    /// `flat_value`. Returns `None` if nothing is added.
+    fn add_path(
+        &self,
+        json: &str,
+        path: &[&str],
+        depth: usize,
+        flat_value: Option<&str>,
+    ) -> anyhow::Result<Option<String>> {
+        let Some(&name) = path.get(depth) else { return Ok(None) };
+        let Ok(object) = members(json) else { return Ok(None) };
+
+        let value = if let Some(exact) = object.get(name) {
+            self.add_path(exact.get(), path, depth + 1, flat_value)?
+        } else if let Some(alias) = self.alias(&path[..depth], [name], &object)? {
+            let inner = object[alias].get();
+            self.add_path(inner, path, depth + 1, flat_value)?.or_else(|| Some(inner.to_owned()))
+        } else if depth + 1 == path.len() {
+            flat_value.map(str::to_owned)
+        } else {
+            self.add_path("{}", path, depth + 1, flat_value)?
+        };
+        let Some(value) = value else { return Ok(None) };
+
+        let others = object.iter().map(|(key, other)| (key.as_str(), other.get())).filter(|(key, _)| *key != name);
+        let all = others.chain([(name, value.as_str())]);
+        Ok(Some(json_object(all.map(|(key, text)| (key, TableCell::Nested(text.into()))))))
     }
 }
 
-/// Whether a JSON object has `key`, which includes its quotes and its colon, outside of nested objects.
-fn has_top_level_key(object: &str, key: &str) -> bool {
+fn json_keys(path: &[&str]) -> Vec<String> {
+    path.iter().map(|step| format!("\"{step}\":")).collect()
+}
+
+/// Whether the JSON value at the start of `json` has the nested `keys`, as far as they lead through objects.
+fn has_path(json: &str, keys: &[String]) -> bool {
+    let [key, inner @ ..] = keys else { return true };
+    let is_object = json.trim_ascii_start().starts_with('{');
+    !is_object || after_top_level_key(json, key).is_some_and(|value| has_path(value, inner))
+}
+
+/// The text after `key`, which includes its quotes and its colon, if the object at the start of `json` has that key
+/// outside of nested objects.
+fn after_top_level_key<'j>(json: &'j str, key: &str) -> Option<&'j str> {
     let mut depth = 0;
     let mut in_string = false;
-    let mut bytes = object.bytes().enumerate();
+    let mut bytes = json.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
         match byte {
             b'\\' => _ = bytes.next(),
-            b'"' if !in_string && depth == 1 && object[at..].starts_with(key) => return true,
+            b'"' if !in_string && depth == 1 && json[at..].starts_with(key) => return Some(&json[at + key.len()..]),
             b'"' => in_string = !in_string,
             b'{' if !in_string => depth += 1,
+            b'}' if !in_string && depth == 1 => break,
             b'}' if !in_string => depth -= 1,
             _ => {}
         }
     }
-    false
+    None
 }
 
 #[cfg(test)]
@@ -151,8 +236,45 @@ mod tests {
 
     #[test]
     fn nested_keys_and_values_are_not_top_level_keys() {
-        let has_key = |object| has_top_level_key(object, r#""a":"#);
+        let has_key = |object| after_top_level_key(object, r#""a":"#).is_some();
         assert!(has_key(r#"{"b":{"c":"\"{"},"a":1}"#));
         assert!(!has_key(r#"{"b":[{"c":"}","a":1}],"d":"a"}"#));
+    }
+
+    fn declare(paths: &[&'static str]) -> AddedMembers<'static> {
+        let declared = paths.iter().copied().map(|dotted| {
+            let path: Vec<&str> = dotted.split('.').collect();
+            let flat_names = vec![dotted.to_owned()];
+            DeclaredMember { name: path[0], keys: json_keys(&path), path, flat_names, field: None, constant: None }
+        });
+        AddedMembers { declared: declared.collect(), expects_additions: false }
+    }
+
+    #[test]
+    fn nested_paths_match_in_any_case_and_as_flat_keys() {
+        for row in [
+            r#"{"order":{"Total":5},"other":{"total":9}}"#,
+            r#"{"Order": {"Total": 5, "ID": 1}}"#,
+            r#"{"Order.Total":5}"#,
+            r#"{"order.total":5,"order":{"id":1}}"#,
+        ] {
+            let extended = declare(&["order.total", "order.id"]).extend(row).unwrap().unwrap();
+            let value: serde_json::Value = serde_json::from_str(&extended).unwrap();
+            assert_eq!(value["order"]["total"], 5, "{row}");
+        }
+    }
+
+    #[test]
+    fn declared_members_are_not_aliases() {
+        assert_eq!(declare(&["k.t", "k.T"]).extend(r#"{"k":{"T":5}}"#).unwrap(), None);
+    }
+
+    #[test]
+    fn ambiguous_names_are_refused_unless_one_is_exact() {
+        let added = declare(&["id", "order.id"]);
+        for row in [r#"{"Id":5,"ID":9}"#, r#"{"order":{"Id":5,"ID":9}}"#] {
+            assert!(added.extend(row).unwrap_err().to_string().contains("`ID`, `Id`"), "{row}");
+        }
+        assert_eq!(added.extend(r#"{"id":1,"Id":5,"ID":9}"#).unwrap(), None);
     }
 }

@@ -143,7 +143,8 @@ impl JsonBlock<'_> {
             let (line, place) = self.rows[index].clone();
             let at = RowLocation::Line(file.path(), line);
             let original = &self.text[place];
-            let mut text = added_members.extend(original).map_or(Cow::Borrowed(original), Cow::Owned);
+            let extended = added_members.extend(original).with_context(|| at.to_string())?;
+            let mut text = extended.map_or(Cow::Borrowed(original), Cow::Owned);
             if restores_mark && line == 1 {
                 text.to_mut().insert(0, '\u{feff}');
             }

@@ -4,6 +4,7 @@
 //! - `folder` lists the files of a `disk_tree` or a `bucket_tree`.
 //! - `stream` decompresses and transcodes a file, and `json`, `csv` and `parquet` split it into rows.
 //! - `cell` and `column` read the values of a table, and `names` finds its columns.
+//! - `name_tree` matches the names inside nested values.
 //! - `notation` rewrites the numbers and dates of spreadsheets.
 //! - `text_signs` records signs of a truncated or damaged text, and `lines` limits the length of a line.
 
@@ -15,6 +16,7 @@ mod disk_tree;
 mod folder;
 mod json;
 pub mod lines;
+pub mod name_tree;
 pub mod names;
 mod notation;
 mod parquet;

@@ -12,6 +12,7 @@ use anyhow::{Context as _, bail};
 use featuregrid_actors::decode::RecordHeaders;
 use featuregrid_actors::tables::FileShape;
 use featuregrid_files::input::cell::{TableCell, json_object};
+use featuregrid_files::input::name_tree::NameTree;
 use featuregrid_files::input::{
     self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ParquetTypes, RowLocation,
     TableBatch, TableNotation, members, names,
@@ -27,6 +28,7 @@ pub struct RowConverter<'a> {
     source: &'a SourcePlan,
     /// The columns that the definitions declare, from [`SourcePlan::columns`].
     declared: Vec<&'a str>,
+    nested: NameTree,
     /// The partition columns from the file's folder names (`name=value`), by folded name.
     constants: BTreeMap<String, TableCell<'a>>,
     /// Whether vectors become headers, which needs format level 4.
@@ -49,7 +51,14 @@ impl<'a> RowConverter<'a> {
             let cell = value.as_deref().map_or(TableCell::Null, |value| TableCell::Text(value.into()));
             constants.entry(folded_name(name).collect()).or_insert(cell);
         }
-        Self { file, source, declared: source.columns(), constants, has_binary_vectors: false }
+        Self {
+            file,
+            source,
+            declared: source.columns(),
+            nested: NameTree::below(source, &[]),
+            constants,
+            has_binary_vectors: false,
+        }
     }
 
     pub fn open(&self) -> anyhow::Result<FileRows> {
@@ -117,7 +126,9 @@ impl<'a> RowConverter<'a> {
 
             let row_cells = names.iter().zip(members.values().map(|value| TableCell::of_json(value.get())));
             let mut cells: BTreeMap<_, _> = self.constants.iter().map(|(name, cell)| (name, cell.clone())).collect();
-            cells.extend(row_cells);
+            for (name, cell) in row_cells {
+                cells.insert(name, self.nested.complete_cell(name, cell).with_context(place)?);
+            }
             let payload = json_object(cells.into_iter()).into_bytes();
             take(line, TableRecord { payload: Some(payload), ..TableRecord::default() })?;
 
@@ -149,7 +160,8 @@ impl<'a> RowConverter<'a> {
             let batch = batch?;
             rows += batch.numbers.len() as u64;
             for (row, number) in batch.numbers.iter().enumerate() {
-                take(*number, record(&members, &batch, row))?;
+                let place = || RowLocation::Row(&self.file.path, *number).to_string();
+                take(*number, record(&members, &self.nested, &batch, row).with_context(place)?)?;
             }
         }
 
@@ -234,7 +246,13 @@ impl<'a> RowConverter<'a> {
 }
 
 /// Builds the record of one row. Binary vectors become headers while the other cells are written to the payload.
-fn record(members: &BTreeMap<&String, MemberSource<'_>>, batch: &TableBatch, row: usize) -> TableRecord {
+fn record(
+    members: &BTreeMap<&String, MemberSource<'_>>,
+    nested: &NameTree,
+    batch: &TableBatch,
+    row: usize,
+) -> anyhow::Result<TableRecord> {
+    let mut failure = None;
     let mut record = TableRecord::default();
     let cells = members.iter().filter_map(|(name, member)| {
         let cell = match *member {
@@ -249,11 +267,18 @@ fn record(members: &BTreeMap<&String, MemberSource<'_>>, batch: &TableBatch, row
                 TableCell::Date(day) if is_time => TableCell::Time(day),
                 // JSON has no infinity, and would turn the value into null.
                 TableCell::Float(float) if float.is_infinite() => TableCell::Text(float.to_string().into()),
+                cell @ TableCell::Nested(_) => match nested.complete_cell(name, cell) {
+                    Ok(completed) => completed,
+                    Err(error) => {
+                        failure = Some(error);
+                        return None;
+                    }
+                },
                 cell => cell,
             },
         };
         Some((name, cell))
     });
     record.payload = Some(json_object(cells).into_bytes());
-    record
+    failure.map_or(Ok(record), Err)
 }

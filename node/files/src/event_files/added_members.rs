@@ -5,7 +5,6 @@
 //! member, the value comes from its *alias* `Amount`, in a tabular file also from `total`, or else from a folder such
 //! as `amount=5`. A path such as `order.total` may have an alias at each step, or be a single flat key.
 
-use anyhow::bail;
 use featuregrid_protocol::plan::{PathStep, RecordPart};
 
 use super::EventFile;
@@ -13,12 +12,16 @@ use super::columns::{FieldUse, named_slots};
 use super::feed::EventFeed;
 use super::json::JsonMembers;
 use crate::input::cell::{TableCell, json_object};
+use crate::input::name_tree::NameTree;
 use crate::input::{members, names};
 
 /// Members that the definitions declare, and that a payload has under another name or in a folder name.
 #[derive(Default)]
 pub(super) struct AddedMembers<'a> {
     declared: Vec<DeclaredMember<'a>>,
+    nested: NameTree,
+    /// Whether a path leads through a list, where `has_all_members` does not look.
+    reads_lists: bool,
     /// Whether the first row needs added members. Later rows then probably do too, so `extend` parses each row without
     /// trying the quick check `has_all_members`.
     expects_additions: bool,
@@ -76,11 +79,17 @@ impl<'a> AddedMembers<'a> {
         is_tabular: bool,
         feed: &mut EventFeed<'_, '_>,
     ) -> anyhow::Result<Self> {
-        let added = Self { declared: DeclaredMember::all(file, is_tabular), expects_additions: false };
+        let has_index = file.source.slots().any(|field| field.path.iter().any(|step| step.name().is_none()));
+        let added = Self {
+            declared: DeclaredMember::all(file, is_tabular),
+            nested: NameTree::below(file.source, &[]),
+            reads_lists: has_index || file.source.explode.is_some(),
+            expects_additions: false,
+        };
 
         for member in added.declared.iter().filter(|member| !is_tabular && !first.contains_key(member.name)) {
             // An ambiguous name is reported with its line when the row is read.
-            if let Ok(Some(alias)) = added.alias(&[], [member.name], first) {
+            if let Ok(Some(alias)) = added.alias([member.name], first) {
                 let warning = format!("`{alias}` is read as `{}`; in a topic, names must match exactly", member.name);
                 feed.warn(file.path(), warning)?;
             }
@@ -90,27 +99,18 @@ impl<'a> AddedMembers<'a> {
         Ok(Self { expects_additions, ..added })
     }
 
-    /// The undeclared member of `object` that resembles the earliest of the `wanted` names. `parent` is the path of
-    /// `object`. Fails if several members fit equally well.
+    /// The undeclared member of `object` that resembles the earliest of the `wanted` names.
+    /// Fails if several members fit equally well.
     fn alias<'r>(
         &self,
-        parent: &[&str],
         wanted: impl IntoIterator<Item = impl AsRef<str>>,
         object: &'r JsonMembers<'_>,
     ) -> anyhow::Result<Option<&'r str>> {
-        let is_declared = |key: &str| {
-            self.declared
-                .iter()
-                .any(|member| member.path.starts_with(parent) && member.path.get(parent.len()) == Some(&key))
-        };
+        let is_declared = |key: &str| self.declared.iter().any(|member| member.name == key);
         for name in wanted {
-            let name: &str = name.as_ref();
-            let keys = object.keys().map(String::as_str);
-            let alike: Vec<&str> = keys.filter(|key| names::are_alike(key, name) && !is_declared(key)).collect();
-            match names::find(alike.iter(), name) {
-                Some(position) => return Ok(Some(alike[position])),
-                None if alike.is_empty() => {}
-                None => bail!("several members could be `{name}`: {}; keep only one", names::listed(alike.iter())),
+            let keys = object.keys().map(String::as_str).filter(|key| !is_declared(key));
+            if let Some(alias) = names::find_member(keys, name.as_ref())? {
+                return Ok(Some(alias));
             }
         }
         Ok(None)
@@ -120,7 +120,7 @@ impl<'a> AddedMembers<'a> {
     fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> anyhow::Result<Vec<(&'r str, TableCell<'r>)>> {
         let mut missing = Vec::new();
         for member in self.declared.iter().filter(|member| !row.contains_key(member.name)) {
-            let value = match self.alias(&[], [member.name].into_iter().chain(member.field), row)? {
+            let value = match self.alias([member.name].into_iter().chain(member.field), row)? {
                 // `Nested` holds JSON text, which is written out unchanged.
                 Some(alias) => Some(TableCell::Nested(row[alias].get().into())),
                 None => member.constant.clone(),
@@ -150,53 +150,40 @@ impl<'a> AddedMembers<'a> {
     /// Spark omit null members, so the first row need not show all names. Fails if a name is ambiguous.
     pub(super) fn extend(&self, payload: &str) -> anyhow::Result<Option<String>> {
         if !self.expects_additions && self.has_all_members(payload) {
-            return Ok(None);
+            return if self.reads_lists { self.nested.complete(payload) } else { Ok(None) };
         }
 
-        let Ok(row) = members(payload) else { return Ok(None) };
+        let Ok(row) = members(payload) else { return self.nested.complete(payload) };
         let added = self.missing_in(&row)?;
         let existing = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
         let mut extended = if added.is_empty() { None } else { Some(json_object(added.into_iter().chain(existing))) };
+        extended = self.nested.complete(extended.as_deref().unwrap_or(payload))?.or(extended);
 
         for member in self.declared.iter().filter(|member| member.path.len() > 1) {
             let current = extended.as_deref().unwrap_or(payload);
-            if !has_path(current, &member.keys) {
-                let flat_value = self.alias(&[], &member.flat_names, &row)?.map(|alias| row[alias].get());
-                let completed = self.add_path(current, &member.path, 0, flat_value)?;
-                extended = completed.or(extended);
+            if !has_path(current, &member.keys)
+                && let Some(alias) = self.alias(&member.flat_names, &row)?
+            {
+                extended = add_path(current, &member.path, row[alias].get()).or(extended);
             }
         }
         Ok(extended)
     }
+}
 
-    /// Adds the steps of `path` from `depth` on to the object `json`, with the value of an alias, or else with
-    /// `flat_value`. Returns `None` if nothing is added.
-    fn add_path(
-        &self,
-        json: &str,
-        path: &[&str],
-        depth: usize,
-        flat_value: Option<&str>,
-    ) -> anyhow::Result<Option<String>> {
-        let Some(&name) = path.get(depth) else { return Ok(None) };
-        let Ok(object) = members(json) else { return Ok(None) };
+/// Adds `path` with `flat_value` to the object `json`. Returns `None` if another value is in the way.
+fn add_path(json: &str, path: &[&str], flat_value: &str) -> Option<String> {
+    let (&name, rest) = path.split_first()?;
+    let object = members(json).ok()?;
+    let value = match object.get(name) {
+        Some(inner) => add_path(inner.get(), rest, flat_value)?,
+        None if rest.is_empty() => flat_value.to_owned(),
+        None => add_path("{}", rest, flat_value)?,
+    };
 
-        let value = if let Some(exact) = object.get(name) {
-            self.add_path(exact.get(), path, depth + 1, flat_value)?
-        } else if let Some(alias) = self.alias(&path[..depth], [name], &object)? {
-            let inner = object[alias].get();
-            self.add_path(inner, path, depth + 1, flat_value)?.or_else(|| Some(inner.to_owned()))
-        } else if depth + 1 == path.len() {
-            flat_value.map(str::to_owned)
-        } else {
-            self.add_path("{}", path, depth + 1, flat_value)?
-        };
-        let Some(value) = value else { return Ok(None) };
-
-        let others = object.iter().map(|(key, other)| (key.as_str(), other.get())).filter(|(key, _)| *key != name);
-        let all = others.chain([(name, value.as_str())]);
-        Ok(Some(json_object(all.map(|(key, text)| (key, TableCell::Nested(text.into()))))))
-    }
+    let others = object.iter().map(|(key, other)| (key.as_str(), other.get())).filter(|(key, _)| *key != name);
+    let all = others.chain([(name, value.as_str())]);
+    Some(json_object(all.map(|(key, text)| (key, TableCell::Nested(text.into())))))
 }
 
 fn json_keys(path: &[&str]) -> Vec<String> {
@@ -247,7 +234,11 @@ mod tests {
             let flat_names = vec![dotted.to_owned()];
             DeclaredMember { name: path[0], keys: json_keys(&path), path, flat_names, field: None, constant: None }
         });
-        AddedMembers { declared: declared.collect(), expects_additions: false }
+        let mut nested = NameTree::default();
+        for path in paths {
+            nested.insert(path.split('.'));
+        }
+        AddedMembers { declared: declared.collect(), nested, reads_lists: false, expects_additions: false }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, 
 
 use crate::input::cell::{TableCell, is_number};
 use crate::input::column::TableColumn;
+use crate::input::name_tree::NameTree;
 use crate::input::{ColumnKind, members, names};
 
 /// The slots of a source, with the names that their columns have in the event history.
@@ -152,6 +153,8 @@ pub(super) struct FieldColumn<'p> {
     /// The path inside the cell.
     pub(super) rest: &'p [PathStep],
     pub(super) usage: FieldUse,
+    /// The names that the source reads inside the cell.
+    nested: NameTree,
 }
 
 impl<'p> FieldColumn<'p> {
@@ -218,7 +221,8 @@ impl<'p> FieldColumn<'p> {
             let (best_name, _) = candidates.swap_remove(0);
             return Err(best_name);
         };
-        Ok(Self { column, field, rest, usage })
+        let nested = NameTree::below(source, &field.path[..field.path.len() - rest.len()]);
+        Ok(Self { column, field, rest, usage, nested })
     }
 
     /// The kind of number or time notation to convert in this column; `None` if its cells must stay as they are
@@ -251,7 +255,7 @@ impl<'p> FieldColumn<'p> {
         }
     }
 
-    /// Appends the field of a row to `fields`.
+    /// Appends the field of a row to `fields`. Fails if a name inside the cell is ambiguous.
     #[inline(always)]
     pub(super) fn read<'a>(
         &self,
@@ -259,9 +263,12 @@ impl<'p> FieldColumn<'p> {
         row: usize,
         is_untyped: bool,
         fields: &mut Vec<DecodedField<'a>>,
-    ) {
+    ) -> anyhow::Result<()> {
         if !self.rest.is_empty() {
-            fields.push(self.read_nested(&*column.array, row, is_untyped));
+            fields.push(match self.read_nested(&*column.array, row, is_untyped) {
+                DecodedField::Missing => self.read_alias(&column.cell(row))?,
+                found => found,
+            });
         } else if is_untyped {
             fields.push(self.decode_cell(self.typed(column.cell(row), /* is_untyped */ true)));
         } else {
@@ -273,6 +280,14 @@ impl<'p> FieldColumn<'p> {
                 |cell| *appended = self.decode_cell(self.typed(cell, /* is_untyped */ false)),
             );
         }
+        Ok(())
+    }
+
+    /// Looks for a missing field under other spellings, also in lists and maps. Fails if a name is ambiguous.
+    fn read_alias<'a>(&self, cell: &TableCell<'_>) -> anyhow::Result<DecodedField<'a>> {
+        let TableCell::Nested(json) = cell else { return Ok(DecodedField::Missing) };
+        let Some(completed) = self.nested.complete(json)? else { return Ok(DecodedField::Missing) };
+        Ok(follow_json(&completed, self.rest))
     }
 
     /// Follows the path through Arrow structs as far as possible, and then inside the cell that it has reached.
@@ -291,7 +306,19 @@ impl<'p> FieldColumn<'p> {
     }
 
     /// Reads the field from a cell that is no longer part of an Arrow column. Such a cell holds a struct as JSON.
-    pub(super) fn read_cell<'a>(&self, mut cell: TableCell<'a>, is_untyped: bool) -> DecodedField<'a> {
+    pub(super) fn read_cell<'a>(&self, cell: TableCell<'a>, is_untyped: bool) -> DecodedField<'a> {
+        if self.rest.is_empty() {
+            return self.decode_cell(self.typed(cell, is_untyped));
+        }
+        match self.read_members(cell.clone(), is_untyped) {
+            // The import has refused ambiguous names, except for fields that were declared later.
+            DecodedField::Missing => self.read_alias(&cell).unwrap_or(DecodedField::Missing),
+            found => found,
+        }
+    }
+
+    /// Follows the path through JSON objects as far as possible, and then inside the last cell.
+    fn read_members<'a>(&self, mut cell: TableCell<'a>, is_untyped: bool) -> DecodedField<'a> {
         let mut rest = self.rest;
         while let ([PathStep::Name(name), inner @ ..], TableCell::Nested(Cow::Borrowed(json))) = (rest, &cell)
             && let Ok(members) = members(json)

@@ -7,12 +7,14 @@ use featuregrid_protocol::plan::{PathStep, RecordPart, SourcePlan};
 use super::columns::FieldColumn;
 use crate::input::cell::{TableCell, json_object};
 use crate::input::column::TableColumn;
+use crate::input::name_tree::NameTree;
 use crate::input::names;
 
 /// The column of the list and its name in the definitions.
 pub(super) struct ListColumn<'p> {
     pub(super) column: usize,
     name: &'p str,
+    nested: NameTree,
 }
 
 impl<'p> ListColumn<'p> {
@@ -35,7 +37,7 @@ impl<'p> ListColumn<'p> {
                 "column `{name}` can be exploded only if the table has the shape of a JSON payload; write one row per event"
             );
         }
-        Ok(Some(Self { column, name }))
+        Ok(Some(Self { column, name, nested: NameTree::below(source, &[]) }))
     }
 
     /// Builds the payload of one row from the list, the members that `fields` read, and any further named columns.
@@ -49,14 +51,16 @@ impl<'p> ListColumn<'p> {
         columns: &[TableColumn],
         first_untyped: usize,
         row: usize,
-    ) -> String {
-        let mut members = vec![(self.name, unquoted(columns[self.column].cell(row)))];
+    ) -> anyhow::Result<String> {
+        let list = self.nested.complete_cell(self.name, columns[self.column].cell(row))?;
+        let mut members = vec![(self.name, unquoted(list))];
         for place in fields {
             if let Some(PathStep::Name(name)) = place.field.path.first()
                 && members.iter().all(|(added, _)| added != name)
             {
                 let is_untyped = place.column >= first_untyped;
                 let cell = place.typed(columns[place.column].cell(row), is_untyped);
+                let cell = self.nested.complete_cell(name, cell)?;
                 // If the field's path continues inside the cell, the cell must be embedded as JSON and not as a string.
                 members.push((name, if place.rest.is_empty() { cell } else { unquoted(cell) }));
             }
@@ -67,7 +71,7 @@ impl<'p> ListColumn<'p> {
                 members.push((name, column.cell(row)));
             }
         }
-        json_object(members.into_iter())
+        Ok(json_object(members.into_iter()))
     }
 }
 

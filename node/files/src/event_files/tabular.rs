@@ -149,8 +149,8 @@ impl TableBlock<'_> {
 
             // A row with a list column to explode is turned into a JSON payload, which the decoder explodes.
             if let Some(list) = list {
-                record.payload =
-                    Some(list.payload(places, extra_names, columns, types.len(), index).into_bytes().into());
+                let payload = list.payload(places, extra_names, columns, types.len(), index);
+                record.payload = Some(payload.with_context(|| at.to_string())?.into_bytes().into());
                 record.is_json = true;
             }
             let yields_record = places.is_empty() || list.is_some();
@@ -166,12 +166,16 @@ impl TableBlock<'_> {
             fields.clear();
             let is_untyped = |column: usize| column >= types.len();
             for place in places {
-                place.read(&columns[place.column], index, is_untyped(place.column), &mut fields);
+                place
+                    .read(&columns[place.column], index, is_untyped(place.column), &mut fields)
+                    .with_context(|| at.to_string())?;
             }
             // Erasures also need the key fields of earlier definitions.
             for former in &self.reader.layout.former {
                 match former {
-                    Some(place) => place.read(&columns[place.column], index, is_untyped(place.column), &mut fields),
+                    Some(place) => place
+                        .read(&columns[place.column], index, is_untyped(place.column), &mut fields)
+                        .with_context(|| at.to_string())?,
                     None => fields.push(DecodedField::Missing),
                 }
             }

@@ -1,5 +1,6 @@
 //! Finds a column by a name that a warehouse or a spreadsheet may have spelled differently.
 
+use anyhow::bail;
 use featuregrid_protocol::plan::folded_name;
 
 /// Whether two names differ at most in letter case, in outer spaces, and in spaces or hyphens for underscores.
@@ -14,6 +15,16 @@ pub fn find(names: impl Iterator<Item = impl AsRef<str>> + Clone, wanted: &str) 
         let (first, _) = alike.next()?;
         alike.next().is_none().then_some(first)
     })
+}
+
+/// The key `wanted`, or else the only similar key. Fails if several keys fit equally well.
+pub(crate) fn find_member<'k>(keys: impl Iterator<Item = &'k str>, wanted: &str) -> anyhow::Result<Option<&'k str>> {
+    let alike: Vec<&str> = keys.filter(|key| are_alike(key, wanted)).collect();
+    match find(alike.iter(), wanted) {
+        Some(position) => Ok(Some(alike[position])),
+        None if alike.is_empty() => Ok(None),
+        None => bail!("several members could be `{wanted}`: {}; keep only one", listed(alike.iter())),
+    }
 }
 
 /// The first names, with invisible characters escaped, for messages.

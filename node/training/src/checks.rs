@@ -124,8 +124,9 @@ impl HistoryChecks {
         let mut findings = HistoryFindings::default();
         for reader in histories(events) {
             if is_only_event_input {
-                findings.incomplete =
-                    Some(self.wait_for(CompletenessCheck::new(plan, spine, mode, reader, &replaced))?);
+                let last_loads = TableLoads::read(plan, reader, &replaced)?.last_file_loads(plan);
+                let check = CompletenessCheck::new(plan, spine, mode, reader, &replaced).with_last_loads(last_loads);
+                findings.incomplete = Some(self.wait_for(check)?);
                 findings.other_definitions = rows_of_other_definitions(plan, spine, reader)?;
                 // Only this mode reproduces served values, by using just the events that were visible at each read.
                 if mode == TrainingMode::AsKnown {
@@ -136,6 +137,7 @@ impl HistoryChecks {
                     findings.served_while_staged = rows_served_while_staged(plan, spine, reader)?;
                 }
             }
+            // Read the loads after the wait, during which a first load may have ended.
             findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine, mode));
         }
         Ok(findings)

@@ -90,6 +90,8 @@ pub(crate) struct CompletenessCheck<'a> {
     reader: &'a HistoryReader,
     /// The tables whose history is not read.
     replaced: &'a [SourceId],
+    /// When each dated table last loaded files.
+    last_loads: BTreeMap<SourceId, Timestamp>,
     coverage: HistoryCoverage,
 }
 
@@ -101,7 +103,11 @@ impl<'a> CompletenessCheck<'a> {
         reader: &'a HistoryReader,
         replaced: &'a [SourceId],
     ) -> Self {
-        Self { plan, spine, mode, reader, replaced, coverage: HistoryCoverage::default() }
+        Self { plan, spine, mode, reader, replaced, last_loads: BTreeMap::new(), coverage: HistoryCoverage::default() }
+    }
+
+    pub(crate) fn with_last_loads(self, last_loads: BTreeMap<SourceId, Timestamp>) -> Self {
+        Self { last_loads, ..self }
     }
 
     /// Finds the rows that the history does not cover yet. Call this before the events are read, so that the read
@@ -207,8 +213,8 @@ impl<'a> CompletenessCheck<'a> {
         }
 
         let needed_until = match (self.mode, cutoff) {
-            // The read needs all events that had happened before `as_of`.
-            (TrainingMode::AsHappened, _) => as_of,
+            // The read needs all events that had happened before `as_of`. A table may have loaded such rows later.
+            (TrainingMode::AsHappened, _) => self.last_loads.get(&source).map_or(as_of, |loaded| as_of.max(*loaded)),
             // The read needs the events that had arrived by the time `at`.
             (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => *at,
             // The read needs only the records of its token.

@@ -16,19 +16,19 @@ use featuregrid_archive::HistoryReader;
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::table_log::LoaderCursor;
+use featuregrid_protocol::table_log::SegmentHead;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::spine::Spine;
 
-/// The loader cursor of each table, by its source id in the training set's plan.
-pub(crate) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
+/// The head of each table's last segment, with its loader's cursor, by its source id in the training set's plan.
+pub(crate) struct TableLoads(BTreeMap<SourceId, SegmentHead>);
 
 impl TableLoads {
-    /// Reads the cursors, except for the `replaced` tables, whose rows the user has given as files.
+    /// Reads the heads, except for the `replaced` tables, whose rows the user has given as files.
     pub(crate) fn read(plan: &Plan, reader: &HistoryReader, replaced: &[SourceId]) -> anyhow::Result<Self> {
-        let mut cursors = BTreeMap::new();
+        let mut heads = BTreeMap::new();
         let served = reader.served_plan()?;
         let (store, runtime) = reader.store();
         for (local_id, source) in plan.sources.with_ids().filter(|(id, _)| !replaced.contains(id)) {
@@ -52,39 +52,42 @@ impl TableLoads {
                 "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
             );
             if plan.table_of(local_id).is_some() {
-                cursors.insert(
-                    local_id,
-                    runtime.block_on(SegmentLog::new(Arc::clone(store), cluster_id).refresh())?.cursor,
-                );
+                heads.insert(local_id, runtime.block_on(SegmentLog::new(Arc::clone(store), cluster_id).refresh())?);
             }
         }
-        Ok(Self(cursors))
+        Ok(Self(heads))
     }
 
     /// The offset after the first load of a table; `None` if its history is not read, or the load has not ended.
     pub(crate) fn first_load_end(&self, table: SourceId) -> Option<Offset> {
-        Some(self.0.get(&table)?.first_load?.end)
+        Some(self.0.get(&table)?.cursor.first_load?.end)
     }
 
     /// The time from which the history has all versions of the rows of a source with `row_key`. `Timestamp::MAX` until
     /// its first load has ended, and `Timestamp::MIN` for other sources.
     pub(crate) fn versions_from(&self, plan: &Plan, source: SourceId) -> Timestamp {
         match self.0.get(&source) {
-            Some(cursor) if plan.sources.has_row_key(source) => {
+            Some(SegmentHead { cursor, .. }) if plan.sources.has_row_key(source) => {
                 cursor.first_load.map_or(Timestamp::MAX, |load| load.time)
             }
             _ => Timestamp::MIN,
         }
     }
 
+    /// The time of the last load of each dated table of files. Such a load can add or correct rows of any past time.
+    pub(crate) fn last_file_loads(&self, plan: &Plan) -> BTreeMap<SourceId, Timestamp> {
+        let has_dated_files = |id: SourceId| plan.sources[id].files().is_some() && plan.sources[id].has_own_times();
+        self.0.iter().filter(|(id, _)| has_dated_files(**id)).map(|(id, head)| (*id, head.load_time)).collect()
+    }
+
     pub(crate) fn expired_until(&self, table: SourceId) -> Option<Timestamp> {
-        self.0.get(&table)?.expired_until
+        self.0.get(&table)?.cursor.expired_until
     }
 
     /// Counts the spine rows for each of the three ways in which a table's history can begin too late for them.
     pub(crate) fn find(&self, plan: &Plan, spine: &Spine, mode: TrainingMode) -> TableFindings {
         let mut findings = TableFindings::default();
-        for (id, cursor) in &self.0 {
+        for (id, SegmentHead { cursor, .. }) in &self.0 {
             let source = &plan.sources[*id];
             let rows_until = |time: Timestamp| count_rows(plan, spine, *id, |at, _| at <= time);
 

@@ -57,8 +57,7 @@ def test_addresses_stay_visible():
 
 
 @pytest.mark.quick
-def test_registry_url_with_a_query_is_refused():
+def test_registry_url_with_a_query_is_hidden():
     url = "http://127.0.0.1:1/?token=swordfish"
-    done = featuregrid("config", "show", "--effective", "--schema-registry", url, check=False)
-    assert done.returncode == 1
+    done = featuregrid("config", "show", "--effective", "--schema-registry", url)
     assert "swordfish" not in done.stdout + done.stderr

@@ -74,7 +74,9 @@ impl RegistryClient {
     /// One attempt to read a schema with all its references. The subject selects the registry context (namespace) of
     /// the id. The document is `None` if the registry does not have the id.
     pub async fn fetch(&self, id: SchemaId, subject: Option<&SchemaSubject>) -> RegistryAnswer {
-        let document = self.document(id, subject).await.map_err(|error| format!("{}: {error:#}", self.settings.url))?;
+        // The query is left out, because it may have a token.
+        let location = &self.settings.url[..url::Position::AfterPath];
+        let document = self.document(id, subject).await.map_err(|error| format!("{location}: {error:#}"))?;
         Ok(KnownSchema { document })
     }
 

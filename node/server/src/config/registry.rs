@@ -15,7 +15,7 @@ pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<Registr
     let Some(url) = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https")) else {
         return refused("schema_registry.url", "write one URL that begins with http:// or https://");
     };
-    if !url.username().is_empty() || url.password().is_some() || url.query().is_some() {
+    if !url.username().is_empty() || url.password().is_some() {
         let why = "the URL appears in logs; set schema_registry.user and schema_registry.password_file instead";
         return refused("schema_registry.url", why);
     }

@@ -156,6 +156,20 @@ def test_event_source_is_warned_that_it_lacks_the_records_of_a_removed_table(ser
     assert "source `later` does not get the records stored under `a`" in apply(servers, node, later=source("x")).stderr
 
 
+def test_advice_restores_a_table_that_has_lost_its_records(servers):
+    node = start_node(servers, text(a=table("x"), b=table("x"))).ready()
+    users = ["u1", "u2", "u3"]
+    for user in users:
+        push(node, "b", user=user)
+    node.command("tables", "sync", "b")
+    assert "push every row that it should have" in apply(servers, node, a=table("y"), b=table("x")).stderr
+
+    for user in ["new", *users]:
+        push(node, "b", user=user)
+    node.command("tables", "sync", "b")
+    assert node.online_features(["b:amount"], {"user": ["new", *users]}) == [[1] * 4]
+
+
 def test_table_that_has_lost_shared_records_skips_no_own_record_after_a_kill(servers):
     node = start_node(servers, text(a=table("x"), b=table("x"))).ready()
     push(node, "a")

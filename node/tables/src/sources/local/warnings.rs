@@ -97,7 +97,7 @@ fn remedy(source: &SourcePlan, holder: &SourcePlan) -> String {
     if !source.has_table_log() {
         "if you need them as events, push them to it".to_owned()
     } else if holder.has_table_log() {
-        "check its rows after this change, and correct them with `push`, or start empty with a new name and a new topic"
+        "afterwards push every row that it should have, even if that is still served, and delete the others. While most rows are missing, it is refused and shows no new pushes"
             .to_owned()
     } else {
         format!("it reads the events of `{}`, so push only rows that are missing there too", holder.name)

@@ -312,7 +312,9 @@ impl<'p> FieldColumn<'p> {
         }
         match self.read_members(cell.clone(), is_untyped) {
             // The import has refused ambiguous names, except for fields that were declared later.
-            DecodedField::Missing => self.read_alias(&cell).unwrap_or(DecodedField::Missing),
+            DecodedField::Missing => {
+                self.read_alias(&cell).unwrap_or_else(|error| DecodedField::Invalid(error.to_string().into()))
+            }
             found => found,
         }
     }

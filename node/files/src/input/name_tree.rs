@@ -50,7 +50,7 @@ impl NameTree {
         Ok(cell)
     }
 
-    /// Copies each alias to the declared name. Returns `None` if nothing is added, and fails if a name is ambiguous.
+    /// Repeats each alias under the declared name. Returns `None` if nothing is added, and fails if a name is ambiguous.
     pub(crate) fn complete(&self, json: &str) -> anyhow::Result<Option<String>> {
         if self.children.is_empty() || !self.may_have_alias(json) {
             Ok(None)
@@ -101,8 +101,8 @@ impl NameTree {
         }
 
         let existing = object.iter().map(|(key, value)| (key.as_str(), value.get()));
-        let kept = existing.filter(|(key, _)| changed.iter().all(|(name, _)| name != key));
-        let all = kept.chain(changed.iter().map(|(name, value)| (*name, value.as_str())));
+        let unchanged = existing.filter(|(key, _)| changed.iter().all(|(name, _)| name != key));
+        let all = unchanged.chain(changed.iter().map(|(name, value)| (*name, value.as_str())));
         Ok(Some(json_object(all.map(|(key, text)| (key, TableCell::Nested(text.into()))))))
     }
 }

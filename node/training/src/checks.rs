@@ -138,7 +138,9 @@ impl HistoryChecks {
                 }
             }
             // Read the loads after the wait, during which a first load may have ended.
-            findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine, mode));
+            let loads = TableLoads::read(plan, reader, &replaced)?;
+            findings.tables.add(loads.find(plan, spine, mode));
+            findings.tables.add(loads.find_prolonged(plan, spine, reader)?);
         }
         Ok(findings)
     }
@@ -191,7 +193,7 @@ impl HistoryChecks {
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));
         }
-        Ok([warnings, expired, findings.tables.early_lines()].concat())
+        Ok([warnings, expired, findings.tables.prolonged_lines(), findings.tables.early_lines()].concat())
     }
 
     fn wait_for(&self, mut check: CompletenessCheck<'_>) -> anyhow::Result<IncompleteRows> {

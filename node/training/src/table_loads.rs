@@ -15,9 +15,9 @@ use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
 use featuregrid_archive::HistoryReader;
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::table_log::SegmentHead;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::spine::Spine;
@@ -84,6 +84,32 @@ impl TableLoads {
         self.0.get(&table)?.cursor.expired_until
     }
 
+    /// Counts the spine rows that may need skipped table rows only because `ttl` or `delay` has been raised since.
+    pub(crate) fn find_prolonged(
+        &self,
+        plan: &Plan,
+        spine: &Spine,
+        reader: &HistoryReader,
+    ) -> anyhow::Result<TableFindings> {
+        let mut findings = TableFindings::default();
+        for (id, head) in &self.0 {
+            let Some(expired) = head.cursor.expired_until else { continue };
+            let Some(history) = reader.activations()? else { continue };
+            let source = &plan.sources[*id];
+
+            // The cursor does not say which definitions have skipped the rows, so assume the shortest lifetime.
+            let lifetime_in = |earlier: &Plan| row_lifetime(earlier.source(earlier.sources.id_of(&source.name)?)?);
+            let Some(shortest) = history.iter().filter_map(|activation| lifetime_in(&activation.plan)).min() else {
+                continue;
+            };
+            let valid_until = row_lifetime(source).map_or(Timestamp::MAX, |lifetime| expired - shortest + lifetime);
+            if let Some(rows) = count_rows(plan, spine, *id, |at, _| expired < at && at <= valid_until) {
+                findings.prolonged.insert((source.name.clone(), expired), rows);
+            }
+        }
+        Ok(findings)
+    }
+
     /// Counts the spine rows for each of the three ways in which a table's history can begin too late for them.
     pub(crate) fn find(&self, plan: &Plan, spine: &Spine, mode: TrainingMode) -> TableFindings {
         let mut findings = TableFindings::default();
@@ -129,6 +155,8 @@ impl TableLoads {
 pub(crate) struct TableFindings {
     /// Spine rows that may need table rows which had already expired when their files were found.
     expired: BTreeMap<(String, Timestamp), usize>,
+    /// Later spine rows, for which a longer `ttl` has made those table rows valid.
+    prolonged: BTreeMap<(String, Timestamp), usize>,
     /// Spine rows from before the first load of an undated table, which has only later values for them.
     early: BTreeMap<(String, Timestamp), usize>,
     pub(crate) unversioned: UnversionedRows,
@@ -164,6 +192,7 @@ impl TableFindings {
     pub(crate) fn add(&mut self, other: Self) {
         for (totals, other) in [
             (&mut self.expired, other.expired),
+            (&mut self.prolonged, other.prolonged),
             (&mut self.early, other.early),
             (&mut self.unversioned.0, other.unversioned.0),
         ] {
@@ -180,12 +209,25 @@ impl TableFindings {
         lines.collect()
     }
 
+    pub(crate) fn prolonged_lines(&self) -> Vec<String> {
+        let lines = self.prolonged.iter().map(|((name, expired), rows)| {
+            format!("{rows} rows after {expired} may need rows of `{name}` that were skipped under a shorter `ttl`, if their files were gone when it was raised; to be sure, add --events {name}=PATH")
+        });
+        lines.collect()
+    }
+
     pub(crate) fn early_lines(&self) -> Vec<String> {
         let lines = self.early.iter().map(|((name, time), rows)| {
             format!("{rows} rows are from before the first load of `{name}` at {time}, and have at best its values of that time")
         });
         lines.collect()
     }
+}
+
+/// How long after its timestamp a row expires, or `None` if it never does.
+fn row_lifetime(source: &SourcePlan) -> Option<Span> {
+    let dated = source.table()?.dated?;
+    Some(Span(dated.delay.0.saturating_add(dated.ttl?.0)))
 }
 
 /// The number of rows that read the table too early, if there are any.

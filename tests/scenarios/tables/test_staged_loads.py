@@ -67,6 +67,8 @@ def test_change_remembers_expired_rows_until_a_prune(servers):
         applied = t.apply(table("timestamp: ts", ttl, fields=fields))
         assert ("has never loaded some rows" in applied.stderr) == (ttl == "ttl: 30d")
         assert "past their `ttl`" in train().stderr
+        later = t.training_set([{"k": "u1", "as_of": hours(-100)}], True, "as-happened")
+        assert ("skipped under a shorter `ttl`" in later.stderr) == (ttl == "ttl: 30d")
     t.sync("--prune", files=files)
     assert train().rows == [{"v": 1, "w": 1}]
 

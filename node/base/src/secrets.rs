@@ -11,7 +11,9 @@ pub fn may_contain_secret(value: &str) -> bool {
         return true;
     }
     let is_harmless = HARMLESS_PREFIXES.iter().any(|prefix| value.starts_with(*prefix));
-    !is_harmless && (value.contains(['@', '?']) || value.split(['[', ']']).any(has_stray_colon))
+    // Unlike credentials in a URL, an email address or a Kerberos principal has no colon.
+    let has_login = value.contains('@') && value.contains(':');
+    !is_harmless && (has_login || value.contains('?') || value.split(['[', ']']).any(has_stray_colon))
 }
 
 /// Whether a colon outside an IPv6 address is followed by anything but a port or a slash.

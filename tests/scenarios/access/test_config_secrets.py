@@ -21,6 +21,8 @@ FAULTY = {
     "missing_space": "schema_registry:\n  {proxy:http://me:swordfish@127.0.0.1:1}\n",
     "missing_space_in_connection": "connections:\n  hook: {url:http://me:swordfish@127.0.0.1:1}\n",
     "user_with_password": "schema_registry:\n  user: me:swordfish\n",
+    "value_of_a_section": "\naccess: swordfish\n",
+    "missing_space_in_kafka": "kafka:\n  settings: {sasl.password:swordfish}\n",
     "misspelled_user": "schema_registry:\n  usr: me:swordfish\n",
 }
 
@@ -51,9 +53,10 @@ def test_mistyped_kafka_setting_shows_only_the_name(name, rest):
 
 
 @pytest.mark.quick
-def test_addresses_stay_visible():
-    brokers = "127.0.0.1:1,[::1]:2"
-    assert brokers in featuregrid("config", "show", "--effective", "--brokers", brokers).stdout
+def test_ordinary_values_stay_visible():
+    flags = ["--brokers", "127.0.0.1:1,[::1]:2", "--var", "env=prod", "--kafka-setting", "sasl.username=me@example.com"]
+    shown = featuregrid("config", "show", "--effective", *flags).stdout
+    assert all(value in shown for value in ("127.0.0.1:1,[::1]:2", "env=prod", "me@example.com"))
 
 
 @pytest.mark.quick

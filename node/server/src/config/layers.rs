@@ -188,8 +188,10 @@ impl SettingsMerger {
                 None if value.is_none() && is_section(&key) => {}
                 None => {
                     let meant = advice(&key, |setting| setting.name.to_owned());
+                    // The value of a section may have been meant for any of its settings, also a secret one.
+                    let quoted = if is_section(&key) { String::new() } else { quote(line) };
                     let key = printable_name(&key);
-                    self.errors.push(format!("{place}there is no setting `{key}`; {meant}{}", quote(line)))
+                    self.errors.push(format!("{place}there is no setting `{key}`; {meant}{quoted}"))
                 }
                 Some(setting) => self.put_setting(setting, value, origin(line), &place, &quote(line)),
             }
@@ -249,6 +251,9 @@ impl SettingsMerger {
     /// which may contain a secret.
     fn put_kafka(&mut self, name: &str, value: Option<String>, origin: SettingOrigin, place: &str) {
         let Some(value) = value else {
+            if name.contains(':') {
+                self.errors.push(format!("{place}{KAFKA}: `{}` needs a space after its colon", printable_name(name)));
+            }
             self.kafka.remove(name);
             return;
         };

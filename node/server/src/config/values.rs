@@ -63,7 +63,14 @@ impl SettingKind {
         if self == Self::KafkaSettings || !may_contain_secret(text) {
             return Err(why);
         }
-        // The error may quote only a part of the text, and that part may contain backticks.
+        // The error may quote several parts of the text. Every second piece between backticks is a quotation.
+        if why.contains('`') && !text.contains('`') {
+            let mut pieces: Vec<&str> = why.split('`').collect();
+            for quoted in pieces.iter_mut().skip(1).step_by(2) {
+                *quoted = HIDDEN;
+            }
+            return Err(pieces.join("`"));
+        }
         match (why.split_once('`'), why.rsplit_once('`')) {
             (Some((before, _)), Some((_, after))) => Err(format!("{before}`{HIDDEN}`{after}")),
             _ => Err(why.replace(text, HIDDEN)),
@@ -124,6 +131,8 @@ impl SettingKind {
     pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
+            // These are paths, or variables of the definitions, which every reader can see.
+            Self::Lines => text.to_owned(),
             _ if may_contain_secret(text) => HIDDEN.to_owned(),
             _ => text.to_owned(),
         }

@@ -27,6 +27,20 @@ def test_name_in_another_case_is_matched_although_the_row_contains_the_declared_
     assert evaluate(servers, events).column("spend") == [21]
 
 
+@pytest.mark.parametrize("number", ["nan", "-inf"])
+def test_name_in_another_case_is_matched_beside_a_non_finite_number(servers, number):
+    rows = [EVENT | {"amount": 1}, EVENT | {"Amount": 20, "score": float(number)}]
+    assert evaluate(servers, servers.write_lines("events.jsonl", rows)).column("spend") == [21]
+
+
+@pytest.mark.parametrize(("order", "spend"), [({"net": 5}, 5), ({"tax": 5}, 9), (5, 9)])
+def test_column_in_another_case_wins_over_the_field_name_if_it_has_the_path(servers, order, spend):
+    events = servers.path("events.parquet")
+    pq.write_table(pa.Table.from_pylist([EVENT | {"Order": order, "amount": 9}]), events)
+    fields = FIELDS | {"amount": {"path": "order.net", "type": "int"}}
+    assert evaluate(servers, events, fields=fields).column("spend") == [spend]
+
+
 @pytest.mark.parametrize("unit", ["ms", "us"])
 def test_end_of_9999_west_of_greenwich_is_a_value_in_each_unit(servers, unit):
     expiry = pa.array([253_402_318_799], pa.timestamp("s", "UTC")).cast(pa.timestamp(unit, "UTC"))

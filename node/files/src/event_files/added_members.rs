@@ -5,7 +5,8 @@
 //! member, the value comes from its *alias* `Amount`, in a tabular file also from `total`, or else from a folder such
 //! as `amount=5`. A path such as `order.total` may have an alias at each step, or be a single flat key.
 
-use featuregrid_protocol::plan::{PathStep, RecordPart};
+use featuregrid_actors::decode::quote_non_finite;
+use featuregrid_protocol::plan::{PathStep, ReadingVersion, RecordPart};
 
 use super::EventFile;
 use super::columns::{FieldUse, named_slots};
@@ -25,6 +26,8 @@ pub(super) struct AddedMembers<'a> {
     /// Whether the first row needs added members. Later rows then probably do too, so `extend` parses each row without
     /// trying the quick check `has_all_members`.
     expects_additions: bool,
+    /// Whether the source accepts a bare `NaN` or `Infinity`.
+    is_lenient: bool,
 }
 
 struct DeclaredMember<'a> {
@@ -85,6 +88,7 @@ impl<'a> AddedMembers<'a> {
             nested: NameTree::below(file.source, &[]),
             reads_lists: has_index || file.source.explode.is_some(),
             expects_additions: false,
+            is_lenient: file.source.event_timestamp.rules.reading == ReadingVersion::Two,
         };
 
         for member in added.declared.iter().filter(|member| !is_tabular && !first.contains_key(member.name)) {
@@ -149,8 +153,16 @@ impl<'a> AddedMembers<'a> {
     /// The payload with the added members, or `None` if none are added. Every row is checked, because writers such as
     /// Spark omit null members, so the first row need not show all names. Fails if a name is ambiguous.
     pub(super) fn extend(&self, payload: &str) -> anyhow::Result<Option<String>> {
-        if !self.expects_additions && self.has_all_members(payload) {
-            return if self.reads_lists { self.nested.complete(payload) } else { Ok(None) };
+        let has_all_members = !self.expects_additions && self.has_all_members(payload);
+        if has_all_members && !(self.reads_lists && self.nested.may_have_alias(payload)) {
+            return Ok(None);
+        }
+
+        // Only valid JSON can be split into members, so the decoder's repair comes first.
+        let repaired = if self.is_lenient { quote_non_finite(payload) } else { None };
+        let payload = repaired.as_deref().unwrap_or(payload);
+        if has_all_members {
+            return self.nested.complete(payload);
         }
 
         let Ok(row) = members(payload) else { return self.nested.complete(payload) };
@@ -238,7 +250,7 @@ mod tests {
         for path in paths {
             nested.insert(path.split('.'));
         }
-        AddedMembers { declared: declared.collect(), nested, reads_lists: false, expects_additions: false }
+        AddedMembers { declared: declared.collect(), nested, ..AddedMembers::default() }
     }
 
     #[test]

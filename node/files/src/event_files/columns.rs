@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use anyhow::anyhow;
 use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
+use arrow_schema::DataType;
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::expression::{Expression, ValueType};
@@ -43,6 +44,35 @@ pub(super) fn candidates<'p>(name: &str, field: &'p FieldPlan) -> Vec<(String, &
     let steps = if field.from == RecordPart::Payload { field.path.len() } else { 0 };
     let by_path = (1..=steps).rev().map(|at| (dotted(&field.path[..at]), &field.path[at..]));
     by_path.chain([(name.to_owned(), &[][..])]).collect()
+}
+
+/// Gives a nested column the spelling of a path that leads into that column, if the column with the field's name would
+/// otherwise win as the only exact match. An import stores names without types, so the name has to carry this choice.
+pub(super) fn respell_nested(source: &SourcePlan, columns: &mut [String], types: &[DataType]) {
+    let all_candidates = named_slots(source).flat_map(|(name, field)| candidates(name, field));
+    let declared: Vec<String> = all_candidates.map(|(candidate, _)| candidate).collect();
+    for (name, field) in named_slots(source) {
+        if !columns.iter().any(|column| column == name) {
+            continue;
+        }
+        for (candidate, rest) in candidates(name, field) {
+            if !rest.is_empty()
+                && let Some(at) = names::find(columns.iter(), &candidate)
+                && !declared.contains(&columns[at])
+                && types.get(at).is_some_and(|kind| may_hold_path(kind, rest))
+            {
+                columns[at] = candidate;
+            }
+        }
+    }
+}
+
+/// Whether a value of type `kind` can have `path`. Only structs declare their members.
+fn may_hold_path(kind: &DataType, path: &[PathStep]) -> bool {
+    let [step, rest @ ..] = path else { return true };
+    let DataType::Struct(fields) = kind else { return kind.is_nested() };
+    let Some(name) = step.name() else { return false };
+    fields.iter().any(|field| names::are_alike(field.name(), name) && may_hold_path(field.data_type(), rest))
 }
 
 /// What the views need of a field, where that affects how a cell is read.

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_actors::decode::{DecodedField, follow_json, quote_non_finite};
 use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::{RecordFormat, RecordPart};
 use serde_json::value::RawValue;
@@ -28,7 +28,8 @@ const KCAT_TIMESTAMP: &str = "ts";
 
 pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
     let Some((first_line, first_text)) = rows.next().transpose()? else { return Ok(()) };
-    let first_members = members(&first_text).unwrap_or_default();
+    let repaired = quote_non_finite(&first_text);
+    let first_members = members(repaired.as_deref().unwrap_or(&first_text)).unwrap_or_default();
     let has_log_records = is_log_record(&file, &first_text);
     // An array of payloads is treated like a CSV file: its rows have no order of arrival, and names match loosely.
     let is_tabular = rows.layout == JsonLayout::Array && !has_log_records;

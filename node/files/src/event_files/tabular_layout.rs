@@ -12,7 +12,7 @@ use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::RecordPart;
 
 use super::EventFile;
-use super::columns::FieldColumn;
+use super::columns::{FieldColumn, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
@@ -48,6 +48,8 @@ impl<'p> TableLayout<'p> {
         types: Vec<DataType>,
         feed: &mut EventFeed<'_, 'p>,
     ) -> anyhow::Result<Self> {
+        respell_nested(file.source, &mut names, &types);
+
         let mut constants = Vec::new();
         for (name, value) in &file.input.constants {
             if !names.iter().any(|existing| names::are_alike(existing, name)) {

@@ -62,7 +62,7 @@ impl NameTree {
     }
 
     /// Scans the keys without parsing or allocating. A false positive only costs time.
-    fn may_have_alias(&self, json: &str) -> bool {
+    pub(crate) fn may_have_alias(&self, json: &str) -> bool {
         let before_colons = json.match_indices(':').map(|(at, _)| json[..at].trim_ascii_end());
         let mut keys = before_colons.filter_map(|text| text.strip_suffix('"')?.rsplit_once('"'));
         keys.any(|(before, key)| before.ends_with('\\') || key.contains('\\') || self.has_other_spelling(key))

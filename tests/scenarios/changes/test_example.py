@@ -161,6 +161,16 @@ def test_log_timestamp_before_that_of_the_previous_version_is_raised(servers):
 
 
 @pytest.mark.quick
+def test_flat_payload_with_a_nan_keeps_its_log_timestamp(servers):
+    definitions = EXAMPLE.replace("after.", "").replace("from: key, ", "")
+    orders = Orders()
+    (change,) = orders.insert(1, 10)
+    row = change.after | {"op": "c", "other": float("nan"), "log_timestamp": text_of(orders.now + MINUTE)}
+    done = evaluate(servers, servers.write_lines("rows.jsonl", [row]), [orders.now, orders.now + MINUTE], definitions)
+    assert done.column("spend_lifetime") == [None, 10]
+
+
+@pytest.mark.quick
 def test_flat_payloads_are_identified_by_all_fields_of_the_row_key(servers):
     definitions = EXAMPLE.replace("after.", "").replace("from: key, ", "").replace("[order_id]", "[order_id, status]")
     orders = Orders()

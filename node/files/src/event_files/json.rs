@@ -189,11 +189,18 @@ pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
 fn payload_record<'t>(text: &'t str, file: &EventFile<'_>) -> anyhow::Result<FileRecord<'t>> {
     // The line `null` is a tombstone.
     let mut record = FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() };
-    if file.source.row_key().is_some()
-        && let Ok(row) = members(text)
+    if !file.source.has_row_key() {
+        return Ok(record);
+    }
+
+    let repaired = quote_non_finite(text);
+    if let Ok(row) = members(repaired.as_deref().unwrap_or(text))
         && let Some(time) = member(&row, LogColumn::LogTimestamp.name())
     {
-        record.set(LogColumn::LogTimestamp, TableCell::of_json(time))?;
+        // `record` cannot borrow from the repaired text.
+        let mut parsed = FileRecord::default();
+        parsed.set(LogColumn::LogTimestamp, TableCell::of_json(time))?;
+        record.log_timestamp = parsed.log_timestamp;
     }
     Ok(record)
 }

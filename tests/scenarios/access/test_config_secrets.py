@@ -64,3 +64,9 @@ def test_registry_url_with_a_query_is_hidden():
     url = "http://127.0.0.1:1/?token=swordfish"
     done = featuregrid("config", "show", "--effective", "--schema-registry", url)
     assert "swordfish" not in done.stdout + done.stderr
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("variable", ["db=postgres://me:swordfish@127.0.0.1:1/d", "API_TOKEN=swordfish"])
+def test_variable_with_a_secret_is_hidden(variable):
+    assert "swordfish" not in featuregrid("config", "show", "--effective", "--var", variable).stdout

@@ -131,12 +131,19 @@ impl SettingKind {
     pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
-            // These are paths, or variables of the definitions, which every reader can see.
+            Self::Lines if text.lines().any(assigns_secret) => HIDDEN.to_owned(),
             Self::Lines => text.to_owned(),
             _ if may_contain_secret(text) => HIDDEN.to_owned(),
             _ => text.to_owned(),
         }
     }
+}
+
+/// Whether a line has the form `NAME=VALUE`, and either part suggests a secret.
+fn assigns_secret(line: &str) -> bool {
+    let Some((name, value)) = line.split_once('=') else { return false };
+    let name = name.to_lowercase();
+    may_contain_secret(value) || ["passw", "secret", "token"].iter().any(|word| name.contains(word))
 }
 
 fn address(text: &str) -> Result<(), String> {

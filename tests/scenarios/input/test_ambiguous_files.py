@@ -33,12 +33,14 @@ def test_name_in_another_case_is_matched_beside_a_non_finite_number(servers, num
     assert evaluate(servers, servers.write_lines("events.jsonl", rows)).column("spend") == [21]
 
 
-@pytest.mark.parametrize(("order", "spend"), [({"net": 5}, 5), ({"tax": 5}, 9), (5, 9)])
+@pytest.mark.parametrize(("order", "spend"), [({"net": 5}, 5), ({"tax": 5}, 9), (5, 9), ([1], 9), ('{"net":5}', 9)])
 def test_column_in_another_case_wins_over_the_field_name_if_it_has_the_path(servers, order, spend):
     events = servers.path("events.parquet")
     pq.write_table(pa.Table.from_pylist([EVENT | {"Order": order, "amount": 9}]), events)
     fields = FIELDS | {"amount": {"path": "order.net", "type": "int"}}
-    assert evaluate(servers, events, fields=fields).column("spend") == [spend]
+    result = evaluate(servers, events, fields=fields)
+    assert result.column("spend") == [spend]
+    assert ("to read it from `Order` instead" in result.messages) == (spend == 9)
 
 
 @pytest.mark.parametrize("unit", ["ms", "us"])

@@ -59,7 +59,7 @@ pub(super) fn respell_nested(source: &SourcePlan, columns: &mut [String], types:
             if !rest.is_empty()
                 && let Some(at) = names::find(columns.iter(), &candidate)
                 && !declared.contains(&columns[at])
-                && types.get(at).is_some_and(|kind| may_hold_path(kind, rest))
+                && types.get(at).is_some_and(|kind| holds_path(kind, rest))
             {
                 columns[at] = candidate;
             }
@@ -67,12 +67,12 @@ pub(super) fn respell_nested(source: &SourcePlan, columns: &mut [String], types:
     }
 }
 
-/// Whether a value of type `kind` can have `path`. Only structs declare their members.
-fn may_hold_path(kind: &DataType, path: &[PathStep]) -> bool {
+/// Whether a value of type `kind` certainly has `path`. Only structs declare their members.
+fn holds_path(kind: &DataType, path: &[PathStep]) -> bool {
     let [step, rest @ ..] = path else { return true };
-    let DataType::Struct(fields) = kind else { return kind.is_nested() };
+    let DataType::Struct(fields) = kind else { return false };
     let Some(name) = step.name() else { return false };
-    fields.iter().any(|field| names::are_alike(field.name(), name) && may_hold_path(field.data_type(), rest))
+    fields.iter().any(|field| names::are_alike(field.name(), name) && holds_path(field.data_type(), rest))
 }
 
 /// What the views need of a field, where that affects how a cell is read.

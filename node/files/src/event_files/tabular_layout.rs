@@ -12,7 +12,7 @@ use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::RecordPart;
 
 use super::EventFile;
-use super::columns::{FieldColumn, respell_nested};
+use super::columns::{FieldColumn, candidates, named_slots, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
@@ -110,6 +110,8 @@ impl<'p> TableLayout<'p> {
             return Ok(());
         }
 
+        self.warn_of_competing_columns(feed)?;
+
         // Only erasures need former key fields. A reader of all columns sends the rows to the cluster, which applies
         // the erasures.
         if !feed.reads_all_columns {
@@ -121,6 +123,27 @@ impl<'p> TableLayout<'p> {
         let has_one_event_per_row = self.list.is_none();
         if source.rows_share_ids() && !feed.reads_all_columns && has_one_event_per_row {
             feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
+        }
+        Ok(())
+    }
+
+    /// Warns of an unused column that would be a field's first choice if it had the declared spelling.
+    fn warn_of_competing_columns(&self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        for ((name, field), place) in named_slots(self.file.source).zip(&self.fields) {
+            let chosen = &self.names[place.column];
+            for (candidate, _) in candidates(name, field) {
+                if names::are_alike(&candidate, chosen) {
+                    break;
+                }
+                let Some(at) = names::find(self.names.iter(), &candidate) else { continue };
+                let other = &self.names[at];
+                if *other != candidate && self.fields.iter().all(|used| used.column != at) {
+                    let warning = format!(
+                        "field `{name}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`"
+                    );
+                    feed.warn(self.file.path(), warning)?;
+                }
+            }
         }
         Ok(())
     }

@@ -54,6 +54,12 @@ def test_an_hour_of_segments_is_deleted_in_batches_while_the_table_loads(servers
         change_row("blocked")
         node.command("ranges", "split", "--to", 4, *WAIT)
     until("only the last segments are left", lambda: len(store.keys("table/")) <= 3)
+
+    def logged_deletions():
+        return {key for request in s3.requests("DELETE.*", "/table/") for key in request.keys}
+
+    # The proxy deletes at once, but logs a request only with its delayed reply.
+    until("the last deletion is logged", lambda: len(logged_deletions()) >= SEGMENTS - 3)
     batches = [request for request in s3.requests("DELETE_BATCH", "/table/") if request.status != UNANSWERED]
     assert 3 <= len(batches) <= 5 and len(s3.requests("DELETE", "/table/")) <= (1000 if fate == "stays" else 0)
     featuregrid("snapshot", "verify", "--store", store.url)

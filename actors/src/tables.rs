@@ -77,6 +77,11 @@ pub enum LoadMode {
 }
 
 impl LoadMode {
+    /// Whether the whole source must be compared with the table, even if it seems unchanged.
+    fn demands_comparison(self) -> bool {
+        self >= Self::Compare
+    }
+
     /// Whether a load in this mode does all that one in the other would.
     #[must_use]
     pub fn includes(self, other: Self) -> bool {

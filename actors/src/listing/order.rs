@@ -2,7 +2,7 @@
 
 /// A sort key for a relative path. Folders are compared one by one, and `part-2` precedes `part-10`.
 pub(super) fn natural_order(path: &[u8]) -> impl Ord + use<> {
-    // Runs of digits compare by length first, which orders them numerically.
+    // Runs of digits compare by length first, which orders numbers with equal padding, or with none, numerically.
     let of_name = |name: &[u8]| {
         let runs = name.chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
         runs.map(|run| (if run[0].is_ascii_digit() { run.len() } else { 0 }, run.to_vec())).collect::<Vec<_>>()

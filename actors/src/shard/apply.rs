@@ -41,6 +41,7 @@ use crate::entity::IncomingRow;
 
 /// The bit mask with which a row updates every column of a ladder.
 const ALL_COLUMNS: u64 = u64::MAX;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedFrame {
     /// The number of rows that belonged to the ranges.

@@ -84,10 +84,10 @@ impl Shard {
         let new = self.layout_of(Arc::clone(plan));
 
         for (old_view_plan, old_view) in old.plan.served_views().zip(&old.views) {
-            let Some(new_view) = new.view(old_view.id) else { return false };
-            let Some((new_view_plan, _)) = new.plan.view_of_rows(new_view) else { return false };
+            let Some(new_view_index) = new.view(old_view.id) else { return false };
+            let Some((new_view_plan, _source)) = new.plan.view_of_rows(new_view_index) else { return false };
             let old_shapes = &old.shapes[old_view.ladders.clone()];
-            let new_shapes = &new.shapes[new.views[new_view].ladders.clone()];
+            let new_shapes = &new.shapes[new.views[new_view_index].ladders.clone()];
 
             // Each ladder must stay at the same index in its view, with the same columns.
             for (ladder, old_shape) in old_shapes.iter().enumerate() {
@@ -141,7 +141,8 @@ impl Shard {
             layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
             switch_state(state, &mut self.slab, layout, &bounds);
             if has_ended_backfills {
-                // The log positions do not change, but `advance_to` also moves each ended backfill to its end.
+                // A backfill tracks its progress as positions in partitions of its own. Advancing the range to where it
+                // already is leaves the log positions alone, and moves those of each ended backfill to their end.
                 let positions = self.frontiers.positions(state.frontier).clone();
                 self.advance_to(range, &positions);
             }

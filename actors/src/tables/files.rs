@@ -64,7 +64,7 @@ impl TableLoader {
         let is_loaded = matches!(&cursor.position, SourcePosition::Files(loaded) if *loaded == listed)
             && cursor.ledger.files.values().all(is_current);
         // The modes from `Compare` on compare even unchanged files.
-        if is_loaded && mode < LoadMode::Compare {
+        if is_loaded && !mode.demands_comparison() {
             // No file needs reading, so this normally writes nothing.
             SegmentWriter::new(ports, self).finish_unless_empty()?;
         } else {
@@ -107,7 +107,7 @@ impl TableLoader {
     /// Whether all files must be compared with the table: on request, or because the ledger cannot tell what differs.
     pub(super) fn compares_all(&self, mode: LoadMode) -> bool {
         let cursor = &self.head.cursor;
-        mode >= LoadMode::Compare || cursor.position == SourcePosition::Unknown || cursor.ledger.report.is_none()
+        mode.demands_comparison() || cursor.position == SourcePosition::Unknown || cursor.ledger.report.is_none()
     }
 
     /// Reads the files whose version differs from the ledger, or all files with `reads_all`. Then checks every file,

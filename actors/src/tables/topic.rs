@@ -53,8 +53,7 @@ impl TableLoader {
     pub(super) fn load_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
         let now = ports.now();
         let topic = ports.topic()?;
-        // The modes below `Compare` are `Periodic` and `Requested`. All others demand a comparison.
-        if mode < LoadMode::Compare
+        if !mode.demands_comparison()
             && let Some(from) = self.continuation(&self.head.cursor.position, &topic, now)
         {
             let result = self.follow(ports, &topic, &from, now);
@@ -91,14 +90,16 @@ impl TableLoader {
             self.followed = SourcePosition::Unknown;
         }
 
-        // A refused comparison is not repeated by periodic loads within the same period.
+        // After a refused comparison, periodic loads in the same period return that refusal instead of comparing again.
         let period = now.floor(RETRY_AFTER).0 as u64;
         self.unless_refused(period, mode, |this| this.compare_topic(ports, mode, resume_from.as_ref()))?;
-        match std::mem::take(&mut self.followed) {
-            // The comparison has restored the old position, so this load follows the topic from there.
-            SourcePosition::Topic { .. } => self.load_topic(ports, LoadMode::Requested),
-            _ => Ok(()),
+        self.followed = SourcePosition::Unknown;
+        if resume_from.is_none() {
+            return Ok(());
         }
+
+        // The comparison has restored the old position, and `Requested` follows the topic from there.
+        self.load_topic(ports, LoadMode::Requested)
     }
 
     /// The cursor from which to follow the topic, or `None` if `position` is unusable and a comparison is needed.

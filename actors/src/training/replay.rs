@@ -11,6 +11,9 @@
 //! Such a sequence, which starts from an empty shard, is a *chain*. Rows cannot be taken back, so an entity needs
 //! several chains if two of its queries each see a row that the other does not.
 //!
+//! A query sees rows in one of two ways: *as happened*, by their event times (`VisibleRows::HappenedBefore`), or *as
+//! known*, by what the cluster had applied at the time of the query (the other variants).
+//!
 //! A bucket is replayed in three phases:
 //!
 //! 1. `ReplaySchedule` orders the queries into steps.
@@ -356,8 +359,9 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let ReplayShard { shard, selections, results } = self.shard;
         let entity = &self.queries.entities[query.entity as usize];
         let view = usize::from(entity.view);
-        if !matches!(visible, VisibleRows::HappenedBefore(_)) {
-            // Without rows, this only advances the shard's clock.
+        let is_as_known = !matches!(visible, VisibleRows::HappenedBefore(_));
+        if is_as_known {
+            // The read needs the clock that the cluster had. Without rows, this call only advances the shard's clock.
             shard.apply_admitted(view, query.clock, std::iter::empty());
         }
 

@@ -48,6 +48,7 @@ pub(super) enum VisibleRows {
 
 /// What a query sees, and its index in `TrainingQueries::list`.
 type QueryVisibility = (VisibleRows, u32);
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplayStep {
     /// An index into `TrainingQueries::list`.

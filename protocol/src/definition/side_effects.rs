@@ -78,8 +78,8 @@ fn renamed_columns(old: &Plan, new: &Plan) -> Vec<String> {
                 (None, None) => continue,
             };
             lines.push(format!(
-"the column `{from}` is renamed to `{to}` where `{view}` and `{other}` are both requested; request full names, which never change"
-));
+                "the column `{from}` is renamed to `{to}` where `{view}` and `{other}` are both requested; request full names, which never change"
+            ));
         }
     }
     lines

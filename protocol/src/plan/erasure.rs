@@ -132,8 +132,9 @@ impl SourcePlan {
 
     /// The key definitions that a reader of this source's past must apply for `erasures`.
     ///
-    /// The result has the former definitions and the current ones, because the cluster erases from its files by both. A
-    /// source with `row_key` has only the former ones, since its definitions never apply to earlier erasures.
+    /// For example, a user is erased while `user_id` has the path `uid`, and the path then changes to `user.id`. The
+    /// cluster removes the records that have this user at either path, so the result has both definitions. A source
+    /// with `row_key` gets only `uid`, because its definitions never apply to earlier erasures.
     fn former_keys_for(&self, erasures: &ErasureList) -> Vec<FormerKeys> {
         let mut source = self.clone();
         // Noting the latest erasure again appends the current definitions to the copy's `former`.

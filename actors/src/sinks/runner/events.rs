@@ -42,6 +42,7 @@ type RangeSteps = BTreeMap<RangeId, (SinkPosition, Vec<EventTrigger>)>;
 
 /// A range, and how far it has applied the records of one partition.
 type AppliedRange = (RangeId, LogCursor);
+
 impl SinkRunner {
     /// Returns a step for each range that can advance: the grant under which the node sends for the range, the new
     /// position, and the events to evaluate. Also starts to fetch the rows that are not in memory.

@@ -4,8 +4,8 @@
 //! the source's `slack` behind the newest applied event.
 //!
 //! *Pacing* therefore sets a *limit* on the event times that ingest may apply. For example, if a sink is at 12:00 and
-//! the slack is 5 minutes, the limit is about 12:05. Ingest *holds* the frames (batches of rows) that exceed the limit.
-//! A sink may delay ingest only while it has *credit*, a time budget that its progress refills.
+//! the slack is 10 minutes, the limit is about 12:05. Ingest *holds* the frames (batches of rows) that exceed the
+//! limit. A sink may delay ingest only while it has *credit*, a time budget that its progress refills.
 //!
 //! A *position* is how far the sink is in one key range, with a *cursor* for each partition. A cursor has the `next`
 //! offset and the `max` event time before that offset, which is `Timestamp::MIN` without events.

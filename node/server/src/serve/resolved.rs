@@ -101,7 +101,8 @@ impl ResolvedRead {
         };
         let columns: Vec<ReplyColumn> = requested.results.iter().filter_map(column).collect();
 
-        // The second round has one answer for each join with a computed key, even if several join the same view.
+        // The memory for the answers includes the second round. That round has one answer for each join with a
+        // computed key, even if several join the same view.
         let joins = read.joined.iter().flat_map(|(_, evaluator)| evaluator.view.keyed_joins());
         let second_round =
             joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
@@ -153,12 +154,13 @@ impl ResolvedRead {
         ))
     }
 
-    /// Refuses a reply whose lists are too large. Actual lengths are used, since most lists are far below their
-    /// maximum.
+    /// Refuses a reply whose lists are too large. Lists and vectors share one limit. Actual lengths are used, since
+    /// most lists are far below their maximum.
     pub(super) fn check_lists(&self, answers: AnswerColumns<'_>, variable_bytes: usize) -> Result<(), String> {
         let rows = answers.rows();
         let mut bytes = self.vector_bytes * rows;
-        // `variable_bytes` is an upper bound, because a list item is larger in memory than in the reply.
+        // Most replies need no counting. `variable_bytes`, the memory that the texts and lists of the answers take, is
+        // an upper bound of their size in the reply.
         if bytes + variable_bytes <= REPLY_VECTOR_BYTES_MAX {
             return Ok(());
         }

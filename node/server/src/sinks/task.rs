@@ -110,9 +110,9 @@ impl Driver {
             // Sleep until a command finishes, the gate reports a backlog, or the next tick is due. Then pass the
             // replies of all finished commands to the engine.
             let mut finished = tokio::select! {
-            Some(reply) = self.running.join_next() => Some(reply),
-            () = context.gate.backlog.notified() => self.running.try_join_next(),
-            () = tokio::time::sleep(TICK) => self.running.try_join_next(),
+                Some(reply) = self.running.join_next() => Some(reply),
+                () = context.gate.backlog.notified() => self.running.try_join_next(),
+                () = tokio::time::sleep(TICK) => self.running.try_join_next(),
             };
             while let Some(reply) = finished {
                 self.sinks.engine.lock().reply(clock::monotonic(), reply?);

@@ -46,9 +46,9 @@ async fn listen(tls: Arc<TlsContext>, certificates: ClientCertificates, port: Tc
             (permit, port.accept().await)
         };
         let (permit, connected) = tokio::select! {
-        next = next_connection => next,
-                    () = accepted.closed() => return,
-                };
+            next = next_connection => next,
+            () = accepted.closed() => return,
+        };
         let Ok((stream, from)) = connected else {
             // For example, there is no free file descriptor.
             backoff.pause().await;

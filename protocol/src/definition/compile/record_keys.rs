@@ -49,12 +49,9 @@ fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
     // Whether `key`, as `earlier_source` defined it, must remain as a fallback.
     let is_needed = |key: &NamedKey, earlier_source: &SourcePlan| {
         let Some(new) = now.past.keys.declared.iter().find(|declared| declared.is_version_of(key)) else {
-            // The key was removed. An event source retains it, so that its old records can still be erased. A lookup or
-            // a table does not: its later records belong to other entities, and must not be erased just because they
-            // still have the old field.
-            return key.lookup.is_none() && !now.is_table();
+            return outlives_removal(key, now);
         };
-        // A plain field is referenced by an index, which may shift, so only its definition is compared.
+        // The value of a plain field is its index, which may shift. So only the fields' definitions are compared.
         let are_fields = matches!((&key.value, &new.value), (JoinKey::Field(_), JoinKey::Field(_)));
         let is_unchanged = (are_fields || key.value == new.value) && key.fields(earlier_source).eq(new.fields(now));
         !is_unchanged
@@ -63,6 +60,15 @@ fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
     let changed = before.past.keys.declared.iter().filter(|key| is_needed(key, before));
     let older = before.past.keys.fallbacks.iter().filter(|fallback| is_needed(&fallback.key, &fallback.source));
     changed.map(|key| FallbackKey { source: before.without_past(), key: key.clone() }).chain(older.cloned()).collect()
+}
+
+/// Whether a key that `source` no longer declares remains as a fallback.
+///
+/// The key of an event source remains, so that its old records can still be erased. The key of a table or a lookup does
+/// not. For example, a table that was keyed by `user_id` is now keyed by `shop_id`. Its rows now describe shops, and
+/// must not be erased with a user just because their records still have that field.
+fn outlives_removal(key: &NamedKey, source: &SourcePlan) -> bool {
+    key.lookup.is_none() && !source.is_table()
 }
 
 /// The keys in the records of `source`. A table has its own join keys. Any other source has the fields that are among

@@ -67,6 +67,14 @@ def test_registry_url_with_a_query_is_hidden():
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("variable", ["db=postgres://me:swordfish@127.0.0.1:1/d", "API_TOKEN=swordfish"])
+@pytest.mark.parametrize(
+    "variable",
+    [
+        "db=postgres://me:swordfish@127.0.0.1:1/d",
+        "API_TOKEN=swordfish",
+        "db: postgres://me:swordfish@127.0.0.1:1/d",
+        "postgres://me:swordfish@127.0.0.1:1/d?ssl=on",
+    ],
+)
 def test_variable_with_a_secret_is_hidden(variable):
     assert "swordfish" not in featuregrid("config", "show", "--effective", "--var", variable).stdout

@@ -131,7 +131,7 @@ impl SettingKind {
     pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
-            Self::Lines if text.lines().any(assigns_secret) => HIDDEN.to_owned(),
+            Self::Lines if text.lines().any(line_may_contain_secret) => HIDDEN.to_owned(),
             Self::Lines => text.to_owned(),
             _ if may_contain_secret(text) => HIDDEN.to_owned(),
             _ => text.to_owned(),
@@ -139,11 +139,12 @@ impl SettingKind {
     }
 }
 
-/// Whether a line has the form `NAME=VALUE`, and either part suggests a secret.
-fn assigns_secret(line: &str) -> bool {
-    let Some((name, value)) = line.split_once('=') else { return false };
+/// Whether a path, or either part of `NAME=VALUE`, suggests a secret. After a typo, any part can hold the value.
+fn line_may_contain_secret(line: &str) -> bool {
+    let Some((name, value)) = line.split_once('=') else { return may_contain_secret(line) };
     let name = name.to_lowercase();
-    may_contain_secret(value) || ["passw", "secret", "token"].iter().any(|word| name.contains(word))
+    let has_secret_name = ["passw", "secret", "token"].iter().any(|word| name.contains(word));
+    has_secret_name || may_contain_secret(&name) || may_contain_secret(value)
 }
 
 fn address(text: &str) -> Result<(), String> {

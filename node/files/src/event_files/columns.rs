@@ -295,10 +295,7 @@ impl<'p> FieldColumn<'p> {
         fields: &mut Vec<DecodedField<'a>>,
     ) -> anyhow::Result<()> {
         if !self.rest.is_empty() {
-            fields.push(match self.read_nested(&*column.array, row, is_untyped) {
-                DecodedField::Missing => self.read_alias(&column.cell(row))?,
-                found => found,
-            });
+            fields.push(self.read_nested(column, row, is_untyped)?);
         } else if is_untyped {
             fields.push(self.decode_cell(self.typed(column.cell(row), /* is_untyped */ true)));
         } else {
@@ -321,18 +318,36 @@ impl<'p> FieldColumn<'p> {
     }
 
     /// Follows the path through Arrow structs as far as possible, and then inside the cell that it has reached.
-    fn read_nested<'a>(&self, mut array: &'a dyn Array, row: usize, is_untyped: bool) -> DecodedField<'a> {
+    /// Fails if a name is ambiguous.
+    fn read_nested<'a>(
+        &self,
+        column: &'a TableColumn,
+        row: usize,
+        is_untyped: bool,
+    ) -> anyhow::Result<DecodedField<'a>> {
+        let mut array: &'a dyn Array = &*column.array;
         let mut rest = self.rest;
         while let [PathStep::Name(name), inner @ ..] = rest
             && let Some(members) = array.as_struct_opt()
         {
-            match names::find(members.fields().iter().map(|field| field.name()), name) {
-                Some(member) if members.is_valid(row) => array = members.column(member).as_ref(),
-                _ => return DecodedField::Missing,
+            if members.is_null(row) {
+                return Ok(DecodedField::Missing);
             }
+
+            let mut member_names = members.fields().iter().map(|field| field.name());
+            let Some(member) = names::find(member_names.clone(), name) else {
+                // `read_alias` converts the whole cell to JSON, so call it only if several members fit.
+                let is_ambiguous = member_names.any(|other| names::are_alike(other, name));
+                return if is_ambiguous { self.read_alias(&column.cell(row)) } else { Ok(DecodedField::Missing) };
+            };
+            array = members.column(member).as_ref();
             rest = inner;
         }
-        self.follow_path(TableCell::of(array, row), rest, is_untyped)
+
+        match self.follow_path(TableCell::of(array, row), rest, is_untyped) {
+            DecodedField::Missing => self.read_alias(&column.cell(row)),
+            found => Ok(found),
+        }
     }
 
     /// Reads the field from a cell that is no longer part of an Arrow column. Such a cell holds a struct as JSON.

@@ -15,9 +15,9 @@ use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
 use featuregrid_archive::HistoryReader;
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::SegmentHead;
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::spine::Spine;
@@ -98,11 +98,11 @@ impl TableLoads {
             let source = &plan.sources[*id];
 
             // The cursor does not say which definitions have skipped the rows, so assume the shortest lifetime.
-            let lifetime_in = |earlier: &Plan| row_lifetime(earlier.source(earlier.sources.id_of(&source.name)?)?);
+            let lifetime_in = |earlier: &Plan| earlier.source(earlier.sources.id_of(&source.name)?)?.row_lifetime();
             let Some(shortest) = history.iter().filter_map(|activation| lifetime_in(&activation.plan)).min() else {
                 continue;
             };
-            let valid_until = row_lifetime(source).map_or(Timestamp::MAX, |lifetime| expired - shortest + lifetime);
+            let valid_until = source.row_lifetime().map_or(Timestamp::MAX, |lifetime| expired - shortest + lifetime);
             if let Some(rows) = count_rows(plan, spine, *id, |at, _| expired < at && at <= valid_until) {
                 findings.prolonged.insert((source.name.clone(), expired), rows);
             }
@@ -222,12 +222,6 @@ impl TableFindings {
         });
         lines.collect()
     }
-}
-
-/// How long after its timestamp a row expires, or `None` if it never does.
-fn row_lifetime(source: &SourcePlan) -> Option<Span> {
-    let dated = source.table()?.dated?;
-    Some(Span(dated.delay.0.saturating_add(dated.ttl?.0)))
 }
 
 /// The number of rows that read the table too early, if there are any.

@@ -6,6 +6,7 @@
 //! Every `match` on [`SourceKind`] lists all variants, so that the compiler names each decision for a new kind.
 
 use super::{DerivedPlan, RowKeyPlan, SourcePlan, TablePlan};
+use crate::time::Span;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum SourceKind {
@@ -104,6 +105,13 @@ impl SourcePlan {
             SourceKind::Table(table) => table.dated.is_some(),
             SourceKind::Events | SourceKind::ChangingRows(..) | SourceKind::Derived(_) => true,
         }
+    }
+
+    /// How long after its timestamp a row of a dated table expires, or `None` if the source's rows never do.
+    #[must_use]
+    pub fn row_lifetime(&self) -> Option<Span> {
+        let dated = self.table()?.dated?;
+        Some(Span(dated.delay.0.saturating_add(dated.ttl?.0)))
     }
 
     /// Whether a loader adds something to each record that decoding needs: the replaced row, or looked-up values.

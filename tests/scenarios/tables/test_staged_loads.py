@@ -53,6 +53,14 @@ def test_rebuild_remembers_that_expired_rows_were_not_loaded(servers):
     assert "past their `ttl`" in train().stderr
 
 
+def test_longer_delay_with_a_shorter_lifetime_needs_no_skipped_rows(servers):
+    rows = f"k,ts,v\nu1,{hours(-200)},1\nu1,{hours(-2)},2\n"
+    t = FileTable(servers, {"t/a": rows}, "timestamp: ts", "ttl: 2d")
+    t.sync()
+    assert "has never loaded" not in t.apply(table("timestamp: ts", "ttl: 1d", "delay: 1h")).stderr
+    assert "has never loaded" in t.apply(table("timestamp: ts", "ttl: 1d", "delay: 2d")).stderr
+
+
 def test_change_remembers_expired_rows_until_a_prune(servers):
     files = {"t/old": f"k,ts,v,w\nu1,{hours(-200)},1,1\n", "t/new": f"k,ts,v,w\nu1,{hours(-1)},2,2\n"}
     t = FileTable(servers, files, "timestamp: ts", "ttl: 1d")

@@ -3,9 +3,6 @@
 //! A dated table skips the rows whose `ttl` has already passed. If a change makes rows valid for longer, the table
 //! loads the skipped ones, but only from the files that still exist.
 
-use std::sync::Arc;
-
-use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::plan::SourcePlan;
 
@@ -18,7 +15,7 @@ impl ChangePlanner {
                 continue;
             }
 
-            let log = SegmentLog::new(Arc::clone(&self.services.objects), id);
+            let log = self.services.segment_logs.of(id);
             let head = log.refresh().await.map_err(ClassifiedError::unavailable)?;
             if let Some(until) = head.cursor.expired_until {
                 let name = &after.name;
@@ -32,11 +29,9 @@ impl ChangePlanner {
 }
 
 fn rows_expire_later(before: &SourcePlan, after: &SourcePlan) -> bool {
-    let dated = |source: &SourcePlan| source.table()?.dated;
-    let (Some(before), Some(after)) = (dated(before), dated(after)) else { return false };
-    match (before.ttl, after.ttl) {
+    match (before.row_lifetime(), after.row_lifetime()) {
         (None, _) => false,
         (Some(_), None) => true,
-        (Some(old_ttl), Some(new_ttl)) => new_ttl > old_ttl || after.delay > before.delay,
+        (Some(old_lifetime), Some(new_lifetime)) => new_lifetime > old_lifetime,
     }
 }

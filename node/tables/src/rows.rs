@@ -3,6 +3,7 @@
 //! A record's payload is a JSON object with all columns. Column names are folded (normalized) and sorted, so that
 //! reordering the columns changes no checksum. Vectors from Parquet stay binary, and go into record headers.
 
+mod flat_names;
 mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,8 @@ use featuregrid_files::input::{
 use featuregrid_protocol::plan::{self, FieldKind, FieldPlan, SourcePlan, folded_name};
 use featuregrid_protocol::table_log::TableRecord;
 
+use self::flat_names::FlatNames;
+
 /// A callback that receives the number and the record of each row.
 pub type TakeRow<'a> = dyn FnMut(usize, TableRecord) -> anyhow::Result<()> + 'a;
 
@@ -29,6 +32,7 @@ pub struct RowConverter<'a> {
     /// The columns that the definitions declare, from [`SourcePlan::columns`].
     declared: Vec<&'a str>,
     nested: NameTree,
+    flat_names: FlatNames<'a>,
     /// The partition columns from the file's folder names (`name=value`), by folded name.
     constants: BTreeMap<String, TableCell<'a>>,
     /// Whether vectors become headers, which needs format level 4.
@@ -56,6 +60,7 @@ impl<'a> RowConverter<'a> {
             source,
             declared: source.columns(),
             nested: NameTree::below(source, &[]),
+            flat_names: FlatNames::new(source),
             constants,
             has_binary_vectors: false,
         }
@@ -130,6 +135,7 @@ impl<'a> RowConverter<'a> {
                 cells.insert(name, self.nested.complete_cell(name, cell).with_context(place)?);
             }
             let payload = json_object(cells.into_iter()).into_bytes();
+            self.flat_names.check(&names, &payload).with_context(place)?;
             take(line, TableRecord { payload: Some(payload), ..TableRecord::default() })?;
 
             if self.lacking(&names).next().is_some() {
@@ -161,7 +167,9 @@ impl<'a> RowConverter<'a> {
             rows += batch.numbers.len() as u64;
             for (row, number) in batch.numbers.iter().enumerate() {
                 let place = || RowLocation::Row(&self.file.path, *number).to_string();
-                take(*number, record(&members, &self.nested, &batch, row).with_context(place)?)?;
+                let record = record(&members, &self.nested, &batch, row).with_context(place)?;
+                self.flat_names.check(names, record.payload.as_deref().unwrap_or_default()).with_context(place)?;
+                take(*number, record)?;
             }
         }
 

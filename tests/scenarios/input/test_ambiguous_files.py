@@ -1,5 +1,6 @@
 """A file that could be misread gives the right values, or a warning."""
 
+import json
 import os
 from urllib.parse import parse_qsl, urlsplit
 
@@ -41,6 +42,53 @@ def test_column_in_another_case_wins_over_the_field_name_if_it_has_the_path(serv
     result = evaluate(servers, events, fields=fields)
     assert result.column("spend") == [spend]
     assert ("to read it from `Order` instead" in result.messages) == (spend == 9)
+
+
+NESTED = FIELDS | {"amount": {"path": "order.net", "type": "int"}}
+
+
+@pytest.mark.parametrize("order", [{}, None])
+def test_field_name_does_not_stand_for_a_path_that_the_row_begins(servers, order):
+    rows = [EVENT | {"amount": 99, "order": {"net": 1}}, EVENT | {"amount": 99, "order": order}]
+    assert evaluate(servers, servers.write("events.json", json.dumps(rows)), fields=NESTED).column("spend") == [1]
+
+
+@pytest.mark.parametrize(("path", "member"), [("order.net", {"order": {"net": 1}}), ("net", {"Net": 1})])
+@pytest.mark.parametrize("step", [1, -1])
+def test_array_warns_if_only_some_rows_are_read_by_the_field_name(servers, path, member, step):
+    fields = FIELDS | {"amount": {"path": path, "type": "int"}}
+    by_name = EVENT | {"amount": 20}
+    for other, spend in ((EVENT | member, 21), (by_name, 40)):
+        result = evaluate(servers, servers.write("events.json", json.dumps([by_name, other][::step])), fields=fields)
+        assert result.column("spend") == [spend]
+        assert ("if that member is unrelated" in result.messages) == (spend == 21)
+
+
+@pytest.mark.parametrize("other", [{"order.net": 2}, {"Order": {"net": 2}}, {"note": 2}], ids=str)
+def test_parquet_file_with_two_spellings_of_a_path_warns(servers, other):
+    events = servers.path("events.parquet")
+    pq.write_table(pa.Table.from_struct_array(pa.array([EVENT | {"order": {"net": 1}}, EVENT | other])), events)
+    assert ("to read it from" in evaluate(servers, events, fields=NESTED).messages) == ("note" not in other)
+
+
+def test_null_struct_is_missing_and_ambiguous_structs_are_named(servers):
+    events = servers.path("events.parquet")
+    pq.write_table(pa.Table.from_pylist([EVENT | {"Order": {"Net": 1}}, EVENT | {"Order": None}]), events)
+    assert evaluate(servers, events, fields=NESTED).column("spend") == [1]
+
+    pq.write_table(pa.Table.from_pylist([EVENT | {"Order": {"net": 1}, "ORDER": {"net": 2}}]), events)
+    assert "several members could be `order`" in evaluate(servers, events, fields=NESTED).messages
+
+
+def test_table_refuses_a_row_whose_nested_field_has_a_flat_name(servers):
+    rows = '{"k":"a","order":{"net":1},"order.net":1}\n{"k":"b","order.net":null}\n'
+    t = FileTable(servers, {"t": rows}, fields="v: { path: order.net, type: int }")
+    t.sync()
+    assert t.served(["a", "b"]) == [1, None]
+
+    for flat in (rows + '{"k":"c","Order.Net":2}\n', "k,order,order.net\nc,,2\n"):
+        for message in (t.refusal(files={"t": flat}), t.train(["c"], check=False).stderr):
+            assert 'declare the path as ["order.net"]' in message
 
 
 @pytest.mark.parametrize("unit", ["ms", "us"])

@@ -36,9 +36,9 @@ struct DeclaredMember<'a> {
     path: Vec<&'a str>,
     /// Each step as a JSON key: `"name":`.
     keys: Vec<String>,
-    /// The top-level names that may stand for a whole nested path, best first.
-    flat_names: Vec<String>,
-    /// The name of the field that reads the member. A tabular file may use this name instead.
+    /// The dotted top-level name that may stand for a whole nested path.
+    flat_name: Option<String>,
+    /// The name of the field that reads the member. A row of a tabular file that lacks the member may use this name.
     field: Option<&'a str>,
     /// The value from a folder name, if any.
     constant: Option<TableCell<'a>>,
@@ -57,19 +57,71 @@ impl<'a> DeclaredMember<'a> {
             let constant = folder.and_then(|(_, value)| value.clone()).map(|value| {
                 FieldUse::of(file.plan, file.id, file.source, slot).typed(TableCell::Text(value.into()), field)
             });
-            let reads_whole_member = rest.is_empty();
-            let field_name = (is_tabular && reads_whole_member).then_some(name);
 
             let path: Vec<&str> = field.path.iter().map_while(PathStep::name).collect();
             let is_exploded = file.source.explode.as_deref().is_some_and(|list| field.path.starts_with(list));
-            let mut flat_names = Vec::new();
-            if !reads_whole_member && !is_exploded && path.len() == field.path.len() {
-                flat_names.push(path.join("."));
-                flat_names.extend(is_tabular.then(|| name.to_owned()));
-            }
-            Some(Self { name: step, keys: json_keys(&path), path, flat_names, field: field_name, constant })
+            let reads_whole_member = rest.is_empty();
+            let can_be_flat = !reads_whole_member && !is_exploded && path.len() == field.path.len();
+            let flat_name = can_be_flat.then(|| path.join("."));
+            let field_name = (is_tabular && (reads_whole_member || can_be_flat)).then_some(name);
+            Some(Self { name: step, keys: json_keys(&path), path, flat_name, field: field_name, constant })
         });
         declared.collect()
+    }
+
+    /// Whether `row` has the first step of the path or the flat name, in any spelling.
+    fn is_in(&self, row: &JsonMembers<'_>) -> bool {
+        let is_flat_name = |key: &str| self.flat_name.as_ref().is_some_and(|flat| names::are_alike(key, flat));
+        row.keys().any(|key| names::are_alike(key, self.name) || is_flat_name(key))
+    }
+}
+
+/// Notices a field that some rows of a tabular file have at its path, and others only under its name. That name may
+/// belong to an unrelated member, which is then read wherever the writer has omitted a null.
+pub(super) struct MixedNames(Vec<NameUse>);
+
+struct NameUse {
+    /// An index into `AddedMembers::declared`.
+    member: usize,
+    has_rows_with_path: bool,
+    /// The first line that is read by the field's name.
+    line_with_name: Option<usize>,
+}
+
+impl MixedNames {
+    pub(super) fn new(added: &AddedMembers<'_>) -> Self {
+        let is_renamed = |member: &DeclaredMember<'_>| member.field.is_some_and(|field| field != member.name);
+        let renamed = (0..added.declared.len()).filter(|at| is_renamed(&added.declared[*at]));
+        Self(renamed.map(|member| NameUse { member, has_rows_with_path: false, line_with_name: None }).collect())
+    }
+
+    /// Returns a warning for each field that this row shows to be mixed. Each field is reported once.
+    pub(super) fn note_row(&mut self, added: &AddedMembers<'_>, line: usize, payload: &str) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.0.is_empty() {
+            return warnings;
+        }
+        let repaired = quote_non_finite(payload);
+        let Ok(row) = members(repaired.as_deref().unwrap_or(payload)) else { return warnings };
+
+        for mut usage in std::mem::take(&mut self.0) {
+            let member = &added.declared[usage.member];
+            if member.is_in(&row) {
+                usage.has_rows_with_path = true;
+            } else if matches!(added.alias(member.field, &row), Ok(Some(_))) {
+                usage.line_with_name.get_or_insert(line);
+            }
+
+            match (usage.line_with_name, member.field) {
+                (Some(line), Some(field)) if usage.has_rows_with_path => warnings.push(format!(
+                    "field `{field}` is read from `{}`, but from `{field}` in rows without `{}`, first in line {line}; if that member is unrelated, rename it",
+                    member.path.join("."),
+                    member.name
+                )),
+                _ => self.0.push(usage),
+            }
+        }
+        warnings
     }
 }
 
@@ -124,7 +176,9 @@ impl<'a> AddedMembers<'a> {
     fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> anyhow::Result<Vec<(&'r str, TableCell<'r>)>> {
         let mut missing = Vec::new();
         for member in self.declared.iter().filter(|member| !row.contains_key(member.name)) {
-            let value = match self.alias([member.name].into_iter().chain(member.field), row)? {
+            // The name of a field with a nested path stands for that whole path, which `extend` adds.
+            let field = member.field.filter(|_| member.flat_name.is_none());
+            let value = match self.alias([member.name].into_iter().chain(field), row)? {
                 // `Nested` holds JSON text, which is written out unchanged.
                 Some(alias) => Some(TableCell::Nested(row[alias].get().into())),
                 None => member.constant.clone(),
@@ -171,10 +225,12 @@ impl<'a> AddedMembers<'a> {
         let mut extended = if added.is_empty() { None } else { Some(json_object(added.into_iter().chain(existing))) };
         extended = self.nested.complete(extended.as_deref().unwrap_or(payload))?.or(extended);
 
-        for member in self.declared.iter().filter(|member| member.path.len() > 1) {
+        for member in &self.declared {
+            let Some(flat_name) = member.flat_name.as_deref() else { continue };
+            let field = member.field.filter(|_| !member.is_in(&row));
             let current = extended.as_deref().unwrap_or(payload);
             if !has_path(current, &member.keys)
-                && let Some(alias) = self.alias(&member.flat_names, &row)?
+                && let Some(alias) = self.alias([flat_name].into_iter().chain(field), &row)?
             {
                 extended = add_path(current, &member.path, row[alias].get()).or(extended);
             }
@@ -243,8 +299,8 @@ mod tests {
     fn declare(paths: &[&'static str]) -> AddedMembers<'static> {
         let declared = paths.iter().copied().map(|dotted| {
             let path: Vec<&str> = dotted.split('.').collect();
-            let flat_names = vec![dotted.to_owned()];
-            DeclaredMember { name: path[0], keys: json_keys(&path), path, flat_names, field: None, constant: None }
+            let flat_name = (path.len() > 1).then(|| dotted.to_owned());
+            DeclaredMember { name: path[0], keys: json_keys(&path), path, flat_name, field: None, constant: None }
         });
         let mut nested = NameTree::default();
         for path in paths {

@@ -68,7 +68,7 @@ pub(super) fn respell_nested(source: &SourcePlan, columns: &mut [String], types:
 }
 
 /// Whether a value of type `kind` certainly has `path`. Only structs declare their members.
-fn holds_path(kind: &DataType, path: &[PathStep]) -> bool {
+pub(super) fn holds_path(kind: &DataType, path: &[PathStep]) -> bool {
     let [step, rest @ ..] = path else { return true };
     let DataType::Struct(fields) = kind else { return false };
     let Some(name) = step.name() else { return false };
@@ -196,9 +196,16 @@ impl<'p> FieldColumn<'p> {
         columns: &[String],
     ) -> anyhow::Result<Vec<Self>> {
         let missing = |column: String| {
-            let columns = names::listed(columns.iter());
-            let why = format!("column `{column}` is missing, which source `{}` declares", source.name);
-            anyhow!(ClassifiedError::invalid(format!("{why}; the columns are {columns}")))
+            let first_step = column.split('.').next().unwrap_or_default();
+            let why = match names::find_member(columns.iter().map(String::as_str), first_step) {
+                Err(ambiguity) => ambiguity.to_string(),
+                Ok(_) => format!(
+                    "column `{column}` is missing, which source `{}` declares; the columns are {}",
+                    source.name,
+                    names::listed(columns.iter())
+                ),
+            };
+            anyhow!(ClassifiedError::invalid(why))
         };
         Self::each(plan, id, source, columns).into_iter().map(|found| found.map_err(missing)).collect()
     }

@@ -13,7 +13,7 @@ use featuregrid_protocol::plan::{RecordFormat, RecordPart};
 use serde_json::value::RawValue;
 
 use super::EventFile;
-use super::added_members::AddedMembers;
+use super::added_members::{AddedMembers, MixedNames};
 use super::block::BlockRows;
 use super::feed::EventFeed;
 use super::log_record::{FileRecord, LogColumn};
@@ -46,11 +46,17 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !has_log_records;
     let reader = Arc::new(JsonReader { file, order, has_log_records, is_json, restores_mark, added_members });
 
+    let mut mixed_names = MixedNames::new(&reader.added_members);
     let mut rows = [Ok((first_line, first_text))].into_iter().chain(rows).peekable();
     while rows.peek().is_some() {
         let mut block = JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
         // The rows before an unreadable one are sent, because one of them may have the first error.
         let filled = block.fill(&mut rows);
+        for (line, place) in &block.rows {
+            for warning in mixed_names.note_row(&reader.added_members, *line, &block.text[place.clone()]) {
+                feed.warn(reader.file.path(), warning)?;
+            }
+        }
         feed.records(BlockRows::Json(block), order)?;
         filled?;
     }

@@ -12,7 +12,7 @@ use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::RecordPart;
 
 use super::EventFile;
-use super::columns::{FieldColumn, candidates, named_slots, respell_nested};
+use super::columns::{FieldColumn, candidates, holds_path, named_slots, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
@@ -127,25 +127,40 @@ impl<'p> TableLayout<'p> {
         Ok(())
     }
 
-    /// Warns of an unused column that would be a field's first choice if it had the declared spelling.
+    /// Warns of a column that could also hold a field, as in a file that merges exports with different names.
     fn warn_of_competing_columns(&self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
-        for ((name, field), place) in named_slots(self.file.source).zip(&self.fields) {
+        for ((name, _), place) in named_slots(self.file.source).zip(&self.fields) {
             let chosen = &self.names[place.column];
-            for (candidate, _) in candidates(name, field) {
-                if names::are_alike(&candidate, chosen) {
-                    break;
-                }
-                let Some(at) = names::find(self.names.iter(), &candidate) else { continue };
+            for at in (0..self.names.len()).filter(|at| self.competes(*at, name, place)) {
                 let other = &self.names[at];
-                if *other != candidate && self.fields.iter().all(|used| used.column != at) {
-                    let warning = format!(
-                        "field `{name}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`"
-                    );
-                    feed.warn(self.file.path(), warning)?;
-                }
+                let warning = format!(
+                    "field `{name}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`"
+                );
+                feed.warn(self.file.path(), warning)?;
             }
         }
         Ok(())
+    }
+
+    /// Whether the column `at` could hold the field `name`, which is read from `place`.
+    fn competes(&self, at: usize, name: &str, place: &FieldColumn<'_>) -> bool {
+        let choices = candidates(name, place.field);
+        let rank_of =
+            |column: usize| choices.iter().position(|(choice, _)| names::are_alike(choice, &self.names[column]));
+        let Some(rank) = rank_of(at).filter(|_| at != place.column) else { return false };
+        let (choice, rest) = &choices[rank];
+
+        // A struct that has the path competes even if other fields read it, unless they declare another spelling.
+        let is_struct_with_path = !rest.is_empty() && self.types.get(at).is_some_and(|kind| holds_path(kind, rest));
+        if is_struct_with_path && (self.names[at] == *choice || !self.is_used(at)) {
+            return true;
+        }
+        // Any other column competes if only its spelling has kept it from being chosen.
+        !self.is_used(at) && self.names[at] != *choice && Some(rank) <= rank_of(place.column)
+    }
+
+    fn is_used(&self, column: usize) -> bool {
+        self.fields.iter().any(|place| place.column == column)
     }
 
     /// Selects the columns with record metadata, and warns about missing ones that fields depend on.

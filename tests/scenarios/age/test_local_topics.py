@@ -50,6 +50,19 @@ def apply(servers, node, *flags, **objects):
     return node.command("apply", servers.write("new.yaml", text(**objects)), *flags, *WAIT, input="", check=False)
 
 
+def test_refused_move_of_a_table_names_the_source_that_shares_its_records(servers):
+    node = start_node(servers, text(t=table("x")), *TRIMMING).ready()
+    push(node, "t")
+    others = {"rows": source("x", row_key=["user"])}
+    assert apply(servers, node, t=table("x"), **others).returncode == 0
+    others["events"] = source("x")
+    assert apply(servers, node, t=table("x"), **others).returncode == 0
+    push_until_deleted(node, "events")
+
+    done = apply(servers, node, t=table("z"), **others)
+    assert done.returncode == 1 and "source `rows` would no longer share the records of `t`" in done.stderr
+
+
 @pytest.mark.parametrize("topic, refusal", [("rows", "may lack rows"), ("s", "has deleted records of its topic")])
 def test_source_cannot_move_to_a_topic_whose_records_were_deleted(servers, topic, refusal):
     rows = source("rows", row_key=["user"])

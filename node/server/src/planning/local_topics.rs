@@ -97,9 +97,23 @@ impl LocalChange<'_> {
         let (with_row_key, others): (Vec<_>, Vec<_>) = tables.iter().copied().partition(|table| table.is_row_view());
         for table in with_row_key.into_iter().chain(others) {
             let checked = self.services.table_sources.check_untrimmed(&self.target, table.source);
-            checked.map_err(|error| error.context(self.describe(table)))?;
+            checked.map_err(|error| error.context(self.describe_with_lost_holder(table)))?;
         }
         Ok(())
+    }
+
+    /// Also names the other source whose records the table reads until this change, because moving that source is
+    /// enough to affect the table.
+    fn describe_with_lost_holder(&self, table: &ViewPlan) -> String {
+        let described = self.describe(table);
+        if self.served.table_of(table.source).is_none() {
+            return described;
+        }
+        let former = self.topics.holder(self.served, table.source);
+        if former == table.source || former == self.holder(table) {
+            return described;
+        }
+        format!("{described} would no longer share the records of `{}`", self.served.sources[former].name)
     }
 
     /// Refuses a table that may need records which compaction has deleted.

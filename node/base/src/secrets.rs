@@ -1,13 +1,16 @@
 //! Decides which parts of a configuration may be printed. A typo can put a secret into any name or value, so the
 //! decision depends on the shape of the text.
 
+use std::path::Path;
+
 /// Local paths and AWS identifiers use punctuation freely, and have no place for credentials.
 const HARMLESS_PREFIXES: &[&str] = &["/", "./", "../", "file:///", "arn:", "aws:"];
 
 /// Whether `value` has punctuation that can attach a secret: `@`, `?`, `=`, or a colon that is not part of an address.
+/// PEM text counts too, because it may be a private key.
 #[must_use]
 pub fn may_contain_secret(value: &str) -> bool {
-    if value.contains('=') {
+    if value.contains('=') || value.contains("-----BEGIN") {
         return true;
     }
     let is_harmless = HARMLESS_PREFIXES.iter().any(|prefix| value.starts_with(*prefix));
@@ -25,6 +28,15 @@ fn has_stray_colon(text: &str) -> bool {
         let port = rest.trim_start().split(['/', ',', ' ', '\n', '"', '\'']).next().unwrap_or_default();
         !port.bytes().all(|byte| byte.is_ascii_digit())
     })
+}
+
+/// Whether the value of a setting for a secret's file is certainly a path, and not the secret itself.
+#[must_use]
+pub fn is_printable_path(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    let has_extension = path.extension().is_some_and(|extension| extension.len() <= 4);
+    let looks_like_path = has_extension || ["/", "./", "../", "~/"].iter().any(|prefix| text.starts_with(prefix));
+    path.exists() || (looks_like_path && !may_contain_secret(&text))
 }
 
 /// Cuts `name` at the first character that no setting's name has, because the rest may be the setting's value.

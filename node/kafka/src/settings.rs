@@ -23,6 +23,9 @@ pub enum KafkaSettingsError {
     /// No `=`, or nothing before it.
     #[error("`{0}` is not a setting; write NAME=VALUE, for example security.protocol=SASL_SSL")]
     Malformed(String),
+    /// The text after this secret setting is not quoted, because it may be the rest of the value.
+    #[error("the text after `{0}` is not a setting; write each NAME=VALUE on one line, and give a key as a file")]
+    SplitSecret(String),
     /// One of the two would be ignored.
     #[error("`{0}` is given twice; keep one of them")]
     Duplicate(String),
@@ -91,7 +94,11 @@ impl KafkaSettings {
     /// Parses and checks `NAME=VALUE` pairs; the value may contain `=`.
     pub fn parse<'t>(pairs: impl IntoIterator<Item = &'t str>) -> Result<Self, KafkaSettingsError> {
         let mut settings = BTreeMap::new();
+        let mut last_secret: Option<&str> = None;
         for pair in pairs {
+            if let Some(secret) = last_secret.filter(|_| !begins_with_name(pair)) {
+                return Err(KafkaSettingsError::SplitSecret(printable_name(secret)));
+            }
             let (name, value) = pair
                 .split_once('=')
                 .map(|(name, value)| (name.trim(), value.trim()))
@@ -100,6 +107,7 @@ impl KafkaSettings {
             if settings.insert(name.to_owned(), value.to_owned()).is_some() {
                 return Err(KafkaSettingsError::Duplicate(printable_name(name)));
             }
+            last_secret = Self::is_secret(name).then_some(name);
         }
         let settings = Self(settings);
         settings.check()?;
@@ -181,6 +189,12 @@ pub(super) fn refused(error: &KafkaError) -> KafkaSettingsError {
         other => other.to_string(),
     };
     KafkaSettingsError::Refused { why }
+}
+
+/// Whether `pair` has the shape of a setting, unlike a line of a key or of a password.
+fn begins_with_name(pair: &str) -> bool {
+    let is_of_name = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_');
+    pair.split_once('=').is_some_and(|(name, _)| name.trim().bytes().all(is_of_name))
 }
 
 /// Truncates a malformed setting, which may contain a secret.

@@ -78,3 +78,33 @@ def test_registry_url_with_a_query_is_hidden():
 )
 def test_variable_with_a_secret_is_hidden(variable):
     assert "swordfish" not in featuregrid("config", "show", "--effective", "--var", variable).stdout
+
+
+PRIVATE_KEY = "-----BEGIN PRIVATE KEY-----\nMIIswordfish\nMIIswordfish==\n-----END PRIVATE KEY-----"
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("variable", "value"),
+    [
+        ("TLS__KEY", PRIVATE_KEY),
+        ("TLS__KEY", "TUlJ/swordfish"),
+        ("TLS__CERTIFICATE", PRIVATE_KEY.replace("=", "")),
+        ("SCHEMA_REGISTRY__PASSWORD_FILE", "swordfish"),
+        ("SCHEMA_REGISTRY__TOKEN_FILE", "head.swordfish.signature"),
+        ("KAFKA__SETTINGS", "sasl.password=\nswordfish"),
+        ("KAFKA__SETTINGS", "ssl.key.pem=" + PRIVATE_KEY),
+    ],
+)
+def test_secret_in_place_of_a_path_or_on_its_own_line_is_hidden(monkeypatch, variable, value):
+    monkeypatch.setenv(f"FEATUREGRID_{variable}", value)
+    done = featuregrid("config", "show", "--effective", check=False)
+    assert "swordfish" not in done.stdout + done.stderr
+    assert f"FEATUREGRID_{variable}" in done.stdout + done.stderr
+
+
+@pytest.mark.quick
+def test_paths_of_secrets_and_advice_stay_visible():
+    for path in ("certificates/tls.key", "/run/secrets/key"):
+        assert path in featuregrid("config", "show", "--effective", "--tls-key", path).stdout
+    assert "`-`" in featuregrid("config", "show", "--effective", "--store", "s3://My_Bucket/a=b", check=False).stderr

@@ -35,7 +35,9 @@ fn kind_schema(kind: SettingKind) -> Value {
     let size = r"[1-9][0-9]*(KiB|MiB|GiB)?";
     let sizes = |words: &str| json!({ "type": ["string", "integer"], "pattern": format!("^({words}|{size})$") });
     match kind {
-        SettingKind::Text | SettingKind::Lines | SettingKind::Secret => json!({ "type": "string", "minLength": 1 }),
+        SettingKind::Text | SettingKind::Lines | SettingKind::Secret | SettingKind::SecretFile => {
+            json!({ "type": "string", "minLength": 1 })
+        }
         SettingKind::Address => json!({ "type": "string", "pattern": "^.+:[0-9]+$" }),
         SettingKind::AddressOrOff => json!({ "type": "string", "pattern": "^(off|.+:[0-9]+)$" }),
         SettingKind::Addresses => json!({ "type": "string", "pattern": "^.+:[0-9]+(,.+:[0-9]+)*$" }),

@@ -1,7 +1,9 @@
 //! The kinds of values that settings have, and their validation.
 
+use std::path::Path;
+
 use featuregrid_base::memory::parse_size;
-use featuregrid_base::secrets::may_contain_secret;
+use featuregrid_base::secrets::{is_printable_path, may_contain_secret};
 use featuregrid_kafka::{HIDDEN, KafkaSettings};
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::time::Span;
@@ -24,6 +26,8 @@ pub enum SettingKind {
     KafkaSettings,
     /// A text that is never printed.
     Secret,
+    /// The path of a file with a secret. A value that may be the secret itself is never printed.
+    SecretFile,
     /// A power of two up to the given maximum.
     PowerOfTwo(u32),
     /// An integer within the given inclusive bounds.
@@ -66,7 +70,8 @@ impl SettingKind {
         // The error may quote several parts of the text. Every second piece between backticks is a quotation.
         if why.contains('`') && !text.contains('`') {
             let mut pieces: Vec<&str> = why.split('`').collect();
-            for quoted in pieces.iter_mut().skip(1).step_by(2) {
+            // A single character is part of the advice, such as `-` among the characters of a bucket name.
+            for quoted in pieces.iter_mut().skip(1).step_by(2).filter(|quoted| quoted.len() > 1) {
                 *quoted = HIDDEN;
             }
             return Err(pieces.join("`"));
@@ -79,8 +84,13 @@ impl SettingKind {
 
     fn validate(self, text: &str) -> Result<(), String> {
         match self {
-            Self::Text if text.trim().is_empty() => Err("is empty; write a value, or ~ to unset it".to_owned()),
-            Self::Text | Self::Lines | Self::Secret => Ok(()),
+            Self::Text | Self::SecretFile if text.trim().is_empty() => {
+                Err("is empty; write a value, or ~ to unset it".to_owned())
+            }
+            Self::SecretFile if text.trim().contains('\n') || text.contains("-----BEGIN") => {
+                Err("is the content of a file; write the file's path".to_owned())
+            }
+            Self::Text | Self::Lines | Self::Secret | Self::SecretFile => Ok(()),
             Self::AddressOrOff if text == "off" => Ok(()),
             Self::Address => address(text),
             Self::AddressOrOff => address(text).map_err(|why| format!("{why}, or off")),
@@ -131,6 +141,7 @@ impl SettingKind {
     pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
+            Self::SecretFile if !is_printable_path(Path::new(text)) => HIDDEN.to_owned(),
             Self::Lines if text.lines().any(line_may_contain_secret) => HIDDEN.to_owned(),
             Self::Lines => text.to_owned(),
             _ if may_contain_secret(text) => HIDDEN.to_owned(),

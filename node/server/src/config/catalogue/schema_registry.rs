@@ -33,7 +33,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
     },
     SettingSpec {
         name: "schema_registry.password_file",
-        kind: SettingKind::Text,
+        kind: SettingKind::SecretFile,
         default: None,
         meaning: "File with the password or API secret. It is read for each request, so you can replace it at any time.",
         range: "path of a file",
@@ -46,7 +46,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
     },
     SettingSpec {
         name: "schema_registry.token_file",
-        kind: SettingKind::Text,
+        kind: SettingKind::SecretFile,
         default: None,
         meaning: "File with a bearer token, instead of a user and a password. It is read for each request, so you can \
                   replace it at any time.",

@@ -35,7 +35,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
     },
     SettingSpec {
         name: "tls.key",
-        kind: SettingKind::Text,
+        kind: SettingKind::SecretFile,
         default: None,
         meaning: "Private key of tls.certificate.",
         range: "path of a PEM file",

@@ -69,6 +69,8 @@ struct SinkClients {
     model: ModelClient,
     /// Shows in the node's status why the sink makes no progress.
     obstacle: ObstacleReporter,
+    /// Shows in the node's status that the sink delays the node's start.
+    backlog_obstacle: ObstacleReporter,
 }
 
 struct Driver {
@@ -173,6 +175,16 @@ impl Driver {
                 ),
                 None => clients.obstacle.clear(),
             }
+
+            // A sink holds and releases a backlog many times a second, so the obstacle stays until the start ends.
+            if self.sinks.context.services.progress.rebuild.has_ended() {
+                clients.backlog_obstacle.clear();
+            } else if status.holds_ingest {
+                clients.backlog_obstacle.report(
+                    format!("sink `{}` to pass through the backlog", status.name),
+                    "reads are refused until then; if the sink does not need the old events, start without it, and add it with `apply`",
+                );
+            }
         }
     }
 
@@ -193,6 +205,7 @@ impl Driver {
             destination: DestinationClient::default(),
             model: ModelClient::default(),
             obstacle: ObstacleReporter::new(ObstacleCause::Sink),
+            backlog_obstacle: ObstacleReporter::new(ObstacleCause::Sink),
         });
         self.clients.insert(sink.name.clone(), Arc::clone(&clients));
         clients

@@ -13,10 +13,11 @@ use featuregrid_actors::memory::SHORT_PERCENT;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_archive::catalog::SourceHistory;
-use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_base::error::{ClassifiedError, StoreTimeoutError};
 use featuregrid_base::log::{EventLog, OpenLog};
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::{clock, memory};
+use featuregrid_files::stored::control_log::read_newer_revision;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::control::ControlChange;
@@ -86,6 +87,25 @@ pub struct NodeServices {
 }
 
 impl NodeServices {
+    /// Waits until this node knows every change that was completed before the call, at any node. Otherwise a request
+    /// would be checked against outdated definitions, and could be answered as already in force.
+    pub async fn catch_up_with_changes(&self, patience: Duration) -> Result<(), ClassifiedError> {
+        // Only other nodes can make changes that this one does not know.
+        if self.cluster_members.is_none() {
+            return Ok(());
+        }
+
+        let catch_up = async {
+            let known = self.plans.latest().revision();
+            if let Some(newest) = read_newer_revision(&*self.objects, known).await? {
+                self.plans.wait_for_revision(newest).await;
+            }
+            Ok::<_, ClassifiedError>(())
+        };
+        let timed_out = |_| ApplyError::Timeout("this node could not read the latest change".to_owned());
+        tokio::time::timeout(patience, catch_up).await.map_err(timed_out)?
+    }
+
     /// Puts a change into force in the cluster. `after` is the revision of the definitions against which the change was
     /// checked. Waits while this node is busy with another change.
     pub async fn activate(

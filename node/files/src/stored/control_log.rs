@@ -79,13 +79,37 @@ pub async fn read_control_log(store: &dyn ObjectStore) -> Result<Option<StoredCl
 pub async fn read_definitions_in_force(store: &dyn ObjectStore) -> anyhow::Result<Option<String>> {
     for index in list_entries(store).await?.into_keys().rev() {
         let Some(entry) = get_stored::<ControlEntry>(store, &ObjectKey::Control(index)).await? else { continue };
-        let decision = get_stored::<ControlDecision>(store, &ObjectKey::Decision(index)).await?;
-        let is_active = decision.is_some_and(|decision| decision.activation().is_some());
-        if is_active || index.0 == 0 || entry.change.is_amendment() {
+        if has_taken_effect(store, &entry).await? {
             return Ok(Some(entry.change.definitions().to_owned()));
         }
     }
     Ok(None)
+}
+
+/// The last entry after `known` that has taken effect, if any. Usually there is none, which takes one read to find out.
+///
+/// # Errors
+/// The store does not answer, or an entry is damaged.
+pub async fn read_newer_revision(
+    store: &dyn ObjectStore,
+    known: ControlIndex,
+) -> Result<Option<ControlIndex>, RecordError> {
+    let mut newest = None;
+    for index in (known.0 + 1..).map(ControlIndex) {
+        let Some(entry) = get_stored::<ControlEntry>(store, &ObjectKey::Control(index)).await? else { break };
+        if has_taken_effect(store, &entry).await? {
+            newest = Some(index);
+        }
+    }
+    Ok(newest)
+}
+
+async fn has_taken_effect(store: &dyn ObjectStore, entry: &ControlEntry) -> Result<bool, RecordError> {
+    if entry.index.0 == 0 || entry.change.is_amendment() {
+        return Ok(true);
+    }
+    let decision = get_stored::<ControlDecision>(store, &ObjectKey::Decision(entry.index)).await?;
+    Ok(decision.is_some_and(|decision| decision.activation().is_some()))
 }
 
 /// The objects to read for one control index, and their listed size.

@@ -37,6 +37,8 @@ use crate::planning::{ChangePlanner, ChangeRequest, PlannedChange};
 use crate::services::DEFAULT_ACTIVATION;
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a dry run waits to learn of the changes that other nodes have made.
+const DRY_RUN_PATIENCE: Duration = Duration::from_secs(3);
 /// The longest wait for a competing change before a retry. The competing entry may be aborted, in which case no new
 /// definitions arrive to end the wait.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -70,6 +72,13 @@ pub(super) async fn apply(
     let has_backfill_options = request.allow_gap || !request.rebuild.is_empty() || !request.refill.is_empty();
     if has_backfill_options && !request.backfill && !request.cancel {
         return Err(ClassifiedError::invalid("`refill`, `rebuild` and `allow_gap` need `backfill`"));
+    }
+
+    if request.dry_run {
+        // A dry run changes nothing, so it also works while the object store is down.
+        let _ = node.services.catch_up_with_changes(DRY_RUN_PATIENCE).await;
+    } else {
+        node.services.catch_up_with_changes(deadline.remaining()).await?;
     }
 
     // Retries stop after half of the time, which leaves the other half for the last attempt.

@@ -38,6 +38,7 @@ pub(super) async fn import(
     caller: &CallerIdentity,
     request: v1::ImportRequest,
 ) -> Result<v1::ImportResponse, ClassifiedError> {
+    node.services.catch_up_with_changes(DEFAULT_ACTIVATION.remaining()).await?;
     let served = node.plans.latest();
     CallerRights::new(caller, &served, &[AccessRole::Define]).require(ObjectKind::Source, &request.source)?;
     let rights = CallerRights::new(caller, &served, SEEING);

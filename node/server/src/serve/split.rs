@@ -15,6 +15,7 @@ use crate::cluster::ownership::{ApplyError, RequestedChange};
 use crate::node::Node;
 
 pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result<v1::SplitRangesResponse, Status> {
+    node.services.catch_up_with_changes(deadline.saturating_duration_since(Instant::now())).await?;
     // The plan is read before the number of ranges, so that a split in between supersedes this proposal.
     let plan = node.plans.latest();
     let previous_ranges = node.router.ranges();

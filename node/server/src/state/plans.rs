@@ -122,8 +122,13 @@ impl PlanRegistry {
 
     /// Waits for an activation or an amendment after `plan`.
     pub(crate) async fn wait_for_change(&self, plan: &Plan) {
+        self.wait_for_revision(ControlIndex(plan.revision().0 + 1)).await;
+    }
+
+    /// Waits for an activation or an amendment at `index` or later.
+    pub(crate) async fn wait_for_revision(&self, index: ControlIndex) {
         // `self` holds the sender, so the channel stays open.
-        let _ = self.history.subscribe().wait_for(|history| history.latest().plan.revision() > plan.revision()).await;
+        let _ = self.history.subscribe().wait_for(|history| history.latest().plan.revision() >= index).await;
     }
 
     /// Records an amendment, which changes only the metadata of the definitions.

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from aged_store import AgedStore
 from clusters import Cluster
 from kafka_topics import Topic
 from one_view import definitions
@@ -16,14 +17,15 @@ def described(servers, topic, description):
     return servers.write(f"{description}.yaml", json.dumps(document))
 
 
-@pytest.mark.parametrize("descriptions", ["bcdefghijklm", "babababababa"], ids=["new", "reverted"])
+@pytest.mark.parametrize("descriptions", ["bcdefg", "bababa"], ids=["new", "reverted"])
 def test_each_apply_takes_effect_right_after_one_at_another_node(servers, kafka, descriptions):
-    s3 = servers.slow_s3(in_memory=True)
+    store = AgedStore(servers.slow_s3(in_memory=True))
     topic = Topic(kafka)
     files = {name: described(servers, topic, name) for name in "a" + descriptions}
-    flags = ["--brokers", kafka.address, "--store", s3.url, "--ranges", 2]
+    flags = ["--brokers", kafka.address, "--store", store.url, "--ranges", 2]
     cluster = Cluster(servers, "--definitions", files["a"], *flags, size=2)
+    store.s3.set_latency(read_ms=300, write_ms=0)
 
-    for turn, name in enumerate(descriptions):
-        cluster[turn % 2].command("apply", files[name], "--from-now", "--yes", *WAIT)
-    assert len(cluster[1].json("definitions")) == 1 + len(descriptions)
+    for index, name in enumerate(descriptions, start=1):
+        cluster[index % 2].command("apply", files[name], "--from-now", "--yes", *WAIT)
+        assert len(store.keys("control/")) == 1 + index

@@ -47,6 +47,15 @@ def test_column_in_another_case_wins_over_the_field_name_if_it_has_the_path(serv
 NESTED = FIELDS | {"amount": {"path": "order.net", "type": "int"}}
 
 
+@pytest.mark.parametrize(
+    "member", [{"order.net": 1}, {"order": {"Net": 1}}, {"Order": {"net": 1}}, {"order": {"net": 1}}]
+)
+def test_json_lines_warn_of_a_spelling_that_a_topic_would_not_read(servers, member):
+    result = evaluate(servers, servers.write_lines("events.jsonl", [EVENT | member]), fields=NESTED)
+    assert result.column("spend") == [1]
+    assert ("a topic" in result.messages) == (member != {"order": {"net": 1}})
+
+
 @pytest.mark.parametrize("order", [{}, None])
 def test_field_name_does_not_stand_for_a_path_that_the_row_begins(servers, order):
     rows = [EVENT | {"amount": 99, "order": {"net": 1}}, EVENT | {"amount": 99, "order": order}]

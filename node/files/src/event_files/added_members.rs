@@ -155,6 +155,26 @@ impl<'a> AddedMembers<'a> {
         Ok(Self { expects_additions, ..added })
     }
 
+    /// Warnings about the nested paths that `payload` has only in another spelling, which a topic would not read.
+    pub(super) fn nested_alias_warnings(&self, payload: &str) -> Vec<String> {
+        let Ok(Some(extended)) = self.extend(payload) else { return Vec::new() };
+        let row = members(payload).unwrap_or_default();
+
+        let mut warnings = Vec::new();
+        for member in &self.declared {
+            let Some(path) = member.flat_name.as_deref() else { continue };
+            if has_path(payload, &member.keys) || !has_path(&extended, &member.keys) {
+                continue;
+            }
+            if let Ok(Some(flat)) = self.alias([path], &row) {
+                warnings.push(format!("the key `{flat}` is read as a nested path; a topic needs path: [\"{flat}\"]"));
+            } else if row.contains_key(member.name) && self.nested.may_have_alias(payload) {
+                warnings.push(format!("`{path}` is read in another spelling; in a topic, names must match exactly"));
+            }
+        }
+        warnings
+    }
+
     /// The undeclared member of `object` that resembles the earliest of the `wanted` names.
     /// Fails if several members fit equally well.
     fn alias<'r>(

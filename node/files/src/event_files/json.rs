@@ -40,6 +40,11 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     } else {
         AddedMembers::new(&file, &first_members, is_tabular, feed)?
     };
+    if !is_tabular {
+        for warning in added_members.nested_alias_warnings(&first_text) {
+            feed.warn(file.path(), warning)?;
+        }
+    }
     let is_json = are_payloads_json(&file.source.format, has_log_records, &first_members);
     // A producer that sends the file line by line also sends its byte order mark. So the mark is restored, and the
     // source's `reading` setting decides its effect, as in a topic.

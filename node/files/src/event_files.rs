@@ -10,6 +10,7 @@
 
 mod added_members;
 mod block;
+mod cell_warnings;
 mod columns;
 mod feed;
 mod imported;

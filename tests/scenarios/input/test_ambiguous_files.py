@@ -80,6 +80,30 @@ def test_parquet_file_with_two_spellings_of_a_path_warns(servers, other):
     assert ("to read it from" in evaluate(servers, events, fields=NESTED).messages) == ("note" not in other)
 
 
+@pytest.mark.parametrize(
+    ("columns", "cells", "warning"),
+    [
+        ("order,amount", ["1001,5"], "column `order` has plain values"),
+        ("order", ["", '"{""Net"": 2}"'], "names inside a text must match exactly"),
+        ("order,order.net", ['"{""net"": 1}",', ",2"], "to read it from `order` instead"),
+        ("order,order.net", ["1001,2"], None),
+        ("order", ["", '"{""net"": 2}"', '"{""tax"": 2}"'], None),
+    ],
+)
+def test_csv_cell_that_makes_a_nested_field_doubtful_warns(servers, columns, cells, warning):
+    events = servers.write("events.csv", f"user,at,{columns}\n" + "".join(f"u1,{NOON},{row}\n" for row in cells))
+    messages = evaluate(servers, events, fields=NESTED).messages
+    assert warning in messages if warning else "warning" not in messages
+
+
+def test_plain_parquet_column_warns_unless_it_has_the_field_name(servers):
+    events = servers.path("events.parquet")
+    pq.write_table(pa.Table.from_pylist([EVENT | {"order": 1001}]), events)
+    fields = NESTED | {"user": {"path": "user.id", "type": "text"}}
+    messages = evaluate(servers, events, fields=fields).messages
+    assert "column `order` has plain values" in messages and "`user`" not in messages
+
+
 def test_null_struct_is_missing_and_ambiguous_structs_are_named(servers):
     events = servers.path("events.parquet")
     pq.write_table(pa.Table.from_pylist([EVENT | {"Order": {"Net": 1}}, EVENT | {"Order": None}]), events)

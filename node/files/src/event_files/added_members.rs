@@ -263,7 +263,7 @@ impl<'a> AddedMembers<'a> {
 fn add_path(json: &str, path: &[&str], flat_value: &str) -> Option<String> {
     let (&name, rest) = path.split_first()?;
     let object = members(json).ok()?;
-    let value = match object.get(name) {
+    let value = match object.get(name).filter(|inner| inner.get() != "null") {
         Some(inner) => add_path(inner.get(), rest, flat_value)?,
         None if rest.is_empty() => flat_value.to_owned(),
         None => add_path("{}", rest, flat_value)?,
@@ -278,11 +278,16 @@ fn json_keys(path: &[&str]) -> Vec<String> {
     path.iter().map(|step| format!("\"{step}\":")).collect()
 }
 
-/// Whether the JSON value at the start of `json` has the nested `keys`, as far as they lead through objects.
+/// Whether the JSON value at the start of `json` has the nested `keys`, as far as they lead through objects. A null
+/// has no keys, so that a flat name can supply them.
 fn has_path(json: &str, keys: &[String]) -> bool {
     let [key, inner @ ..] = keys else { return true };
-    let is_object = json.trim_ascii_start().starts_with('{');
-    !is_object || after_top_level_key(json, key).is_some_and(|value| has_path(value, inner))
+    match json.trim_ascii_start() {
+        object if object.starts_with('{') => {
+            after_top_level_key(object, key).is_some_and(|value| has_path(value, inner))
+        }
+        other => !other.starts_with("null"),
+    }
 }
 
 /// The text after `key`, which includes its quotes and its colon, if the object at the start of `json` has that key
@@ -336,6 +341,7 @@ mod tests {
             r#"{"Order": {"Total": 5, "ID": 1}}"#,
             r#"{"Order.Total":5}"#,
             r#"{"order.total":5,"order":{"id":1}}"#,
+            r#"{"order":null,"order.total":5}"#,
         ] {
             let extended = declare(&["order.total", "order.id"]).extend(row).unwrap().unwrap();
             let value: serde_json::Value = serde_json::from_str(&extended).unwrap();

@@ -184,7 +184,7 @@ pub(super) struct FieldColumn<'p> {
     pub(super) rest: &'p [PathStep],
     pub(super) usage: FieldUse,
     /// The names that the source reads inside the cell.
-    nested: NameTree,
+    pub(super) nested: NameTree,
 }
 
 impl<'p> FieldColumn<'p> {

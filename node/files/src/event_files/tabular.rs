@@ -14,6 +14,7 @@ use parquet::file::reader::ChunkReader;
 
 use super::EventFile;
 use super::block::BlockRows;
+use super::cell_warnings::CellWarnings;
 use super::feed::EventFeed;
 use super::log_record::FileRecord;
 use super::row_payload;
@@ -70,8 +71,13 @@ impl<'p> TableReader<'p> {
         batches: impl Iterator<Item = anyhow::Result<TableBatch>>,
         feed: &mut EventFeed<'_, 'p>,
     ) -> anyhow::Result<()> {
+        let mut cell_warnings = CellWarnings::new(&self.layout, &self.selected);
         for batch in batches {
-            let block = TableBlock { reader: Arc::clone(self), batch: batch?, columns: OnceCell::new() };
+            let batch = batch?;
+            for warning in cell_warnings.note_batch(&batch) {
+                feed.warn(self.layout.file.path(), warning)?;
+            }
+            let block = TableBlock { reader: Arc::clone(self), batch, columns: OnceCell::new() };
             feed.records(BlockRows::Table(block), self.layout.order)?;
         }
         Ok(())

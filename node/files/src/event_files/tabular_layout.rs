@@ -12,6 +12,7 @@ use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::RecordPart;
 
 use super::EventFile;
+use super::cell_warnings::competition_warning;
 use super::columns::{FieldColumn, candidates, holds_path, named_slots, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
@@ -132,11 +133,7 @@ impl<'p> TableLayout<'p> {
         for ((name, _), place) in named_slots(self.file.source).zip(&self.fields) {
             let chosen = &self.names[place.column];
             for at in (0..self.names.len()).filter(|at| self.competes(*at, name, place)) {
-                let other = &self.names[at];
-                let warning = format!(
-                    "field `{name}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`"
-                );
-                feed.warn(self.file.path(), warning)?;
+                feed.warn(self.file.path(), competition_warning(name, chosen, &self.names[at]))?;
             }
         }
         Ok(())

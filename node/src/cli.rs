@@ -293,11 +293,23 @@ enum ReportFormat {
     Json,
 }
 
+/// Parses the command line, or exits with a usage error.
+fn parse_arguments() -> CliArguments {
+    let matches = help::with_groups(CliArguments::command()).try_get_matches();
+    matches.and_then(|matches| CliArguments::from_arg_matches(&matches)).unwrap_or_else(|error| {
+        // PEM text begins with hyphens, so it would be quoted as an unknown flag. It may be a private key.
+        if error.to_string().contains("-----BEGIN") {
+            let advice = "an argument is the content of a PEM file; write the file's path\n";
+            clap::Error::raw(error.kind(), advice).exit();
+        }
+        error.exit()
+    })
+}
+
 /// Runs the command of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let arguments = CliArguments::from_arg_matches(&help::with_groups(CliArguments::command()).get_matches())
-        .unwrap_or_else(|error| error.exit());
+    let arguments = parse_arguments();
 
     // Log lines would disturb the demo's screen.
     let quiet = matches!(&arguments.command, CliCommand::Demo(demo) if demo.draws());

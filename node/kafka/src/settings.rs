@@ -107,7 +107,7 @@ impl KafkaSettings {
             if settings.insert(name.to_owned(), value.to_owned()).is_some() {
                 return Err(KafkaSettingsError::Duplicate(printable_name(name)));
             }
-            last_secret = Self::is_secret(name).then_some(name);
+            last_secret = (Self::is_secret(name) || may_contain_secret(value)).then_some(name);
         }
         let settings = Self(settings);
         settings.check()?;
@@ -194,7 +194,9 @@ pub(super) fn refused(error: &KafkaError) -> KafkaSettingsError {
 /// Whether `pair` has the shape of a setting, unlike a line of a key or of a password.
 fn begins_with_name(pair: &str) -> bool {
     let is_of_name = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_');
-    pair.split_once('=').is_some_and(|(name, _)| name.trim().bytes().all(is_of_name))
+    let Some(name) = pair.split_once('=').map(|(name, _)| name.trim()) else { return false };
+    // Only a few settings, such as `debug`, have no dot.
+    name.bytes().all(is_of_name) && (name.contains('.') || native::setting_names().iter().any(|known| known == name))
 }
 
 /// Truncates a malformed setting, which may contain a secret.

@@ -2,7 +2,8 @@
 
 import pytest
 
-from servers import featuregrid
+from one_view import definitions
+from servers import featuregrid, free_address
 
 FAULTY = {
     "misspelled_section": "conections:\n  cache: { url: 'redis://me:swordfish@127.0.0.1' }\n",
@@ -93,7 +94,10 @@ PRIVATE_KEY = "-----BEGIN PRIVATE KEY-----\nMIIswordfish\nMIIswordfish==\n-----E
         ("SCHEMA_REGISTRY__PASSWORD_FILE", "swordfish"),
         ("SCHEMA_REGISTRY__TOKEN_FILE", "head.swordfish.signature"),
         ("KAFKA__SETTINGS", "sasl.password=\nswordfish"),
+        ("KAFKA__SETTINGS", "sasl.password=a\nswordfish=="),
         ("KAFKA__SETTINGS", "ssl.key.pem=" + PRIVATE_KEY),
+        ("KAFKA__SETTINGS", "ssl.key.location=" + PRIVATE_KEY),
+        ("KAFKA__SETTINGS", "ssl.key.location=MIIswordfish"),
     ],
 )
 def test_secret_in_place_of_a_path_or_on_its_own_line_is_hidden(monkeypatch, variable, value):
@@ -108,3 +112,20 @@ def test_paths_of_secrets_and_advice_stay_visible():
     for path in ("certificates/tls.key", "/run/secrets/key"):
         assert path in featuregrid("config", "show", "--effective", "--tls-key", path).stdout
     assert "`-`" in featuregrid("config", "show", "--effective", "--store", "s3://My_Bucket/a=b", check=False).stderr
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    "flags",
+    [
+        ["--tls-certificate", "tls.crt", "--tls-key", PRIVATE_KEY],
+        ["--tls-certificate", "/dev/null", "--tls-key", "LS0tLS1swordfish=="],
+        [f"--tls-certificate={PRIVATE_KEY}", "--tls-key", "tls.key"],
+    ],
+    ids=["pem", "base64", "in_certificate"],
+)
+def test_start_does_not_print_a_key_that_is_given_in_place_of_its_path(servers, flags):
+    places = ["--definitions", servers.write("definitions.yaml", definitions()), "--data", servers.path("data")]
+    done = featuregrid("serve", *places, "--listen", free_address(), "--tls-ca", "/dev/null", *flags, check=False)
+    assert done.returncode != 0 and "path" in done.stderr
+    assert "swordfish" not in done.stdout + done.stderr

@@ -281,7 +281,11 @@ impl SettingsMerger {
     }
 
     fn insert_kafka(&mut self, name: &str, value: String, origin: SettingOrigin) {
-        let kind = if KafkaSettings::is_secret(name) { SettingKind::Secret } else { SettingKind::Text };
+        let kind = match name {
+            "ssl.key.location" => SettingKind::SecretFile,
+            _ if KafkaSettings::is_secret(name) => SettingKind::Secret,
+            _ => SettingKind::Text,
+        };
         self.kafka.insert(name.to_owned(), SettingValue { value: Some(value), origin, kind });
     }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use featuregrid_base::secrets::is_printable_path;
 use thiserror::Error;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -48,6 +49,9 @@ pub struct TlsIdentity {
 pub enum TlsError {
     #[error("{}: {error}", path.display())]
     Read { path: PathBuf, error: io::Error },
+    /// The setting is not quoted, because it may be a key instead of its path.
+    #[error("a setting names no file; write the path of each file, not its content")]
+    NotAPath,
     /// The file does not contain the expected PEM item.
     #[error("{} contains no {what}; it must be a PEM file, with `-----BEGIN`", path.display())]
     MissingPemItem { path: PathBuf, what: &'static str },
@@ -83,7 +87,12 @@ pub(super) struct TlsConfigs {
 
 impl PemFiles {
     pub(super) fn read(settings: &TlsSettings) -> Result<Self, TlsError> {
-        let read = |path: &PathBuf| std::fs::read(path).map_err(|error| TlsError::Read { path: path.clone(), error });
+        let read = |path: &PathBuf| {
+            if !is_printable_path(path) {
+                return Err(TlsError::NotAPath);
+            }
+            std::fs::read(path).map_err(|error| TlsError::Read { path: path.clone(), error })
+        };
         let read_identity = |paths: &TlsIdentity| Ok::<_, TlsError>((read(&paths.certificate)?, read(&paths.key)?));
         let identity = settings.identity.as_ref().map(read_identity);
         Ok(Self { ca: read(&settings.ca)?, identity: identity.transpose()? })

@@ -39,7 +39,8 @@ impl<'l> CellWarnings<'l> {
                 let Some(column) = names::find(layout.names.iter(), &candidate) else { continue };
                 let Some(in_batch) = selected.iter().position(|other| *other == column) else { continue };
                 if !layout.types.get(column).is_some_and(|kind| kind.is_nested()) {
-                    let (chosen, name) = (&layout.names[place.column], &layout.names[column]);
+                    let chosen = &layout.names[place.column];
+                    let name = &layout.names[column];
                     watched.push(WatchedColumn { field, place, chosen, name, in_batch, rest });
                 }
             }

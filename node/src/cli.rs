@@ -66,6 +66,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use featuregrid_base::remark;
+use featuregrid_base::secrets::contains_pem;
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::time::Span;
 use featuregrid_server::config::ADDRESS;
@@ -298,7 +299,7 @@ fn parse_arguments() -> CliArguments {
     let matches = help::with_groups(CliArguments::command()).try_get_matches();
     matches.and_then(|matches| CliArguments::from_arg_matches(&matches)).unwrap_or_else(|error| {
         // PEM text begins with hyphens, so it would be quoted as an unknown flag. It may be a private key.
-        if error.to_string().contains("-----BEGIN") {
+        if contains_pem(&error.to_string()) {
             let advice = "an argument is the content of a PEM file; write the file's path\n";
             clap::Error::raw(error.kind(), advice).exit();
         }
@@ -324,9 +325,17 @@ pub fn main() -> ExitCode {
     match run(arguments.command) {
         Ok(code) => code,
         Err(error) => {
-            remark!("{error:#}");
+            remark!("{}", without_private_keys(&format!("{error:#}")));
             errors::exit_code(&error, has_detailed_exit_code)
         }
+    }
+}
+
+/// Hides PEM text from its first private key on. A key that is given in place of a path would be quoted as that path.
+fn without_private_keys(message: &str) -> String {
+    match message.split_once("PRIVATE KEY-----") {
+        Some((start, _)) => format!("{start}PRIVATE KEY...: this is the content of a file; write the file's path"),
+        None => message.to_owned(),
     }
 }
 

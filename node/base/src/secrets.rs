@@ -10,13 +10,19 @@ const HARMLESS_PREFIXES: &[&str] = &["/", "./", "../", "file:///", "arn:", "aws:
 /// PEM text counts too, because it may be a private key.
 #[must_use]
 pub fn may_contain_secret(value: &str) -> bool {
-    if value.contains('=') || value.contains("-----BEGIN") {
+    if value.contains('=') || contains_pem(value) {
         return true;
     }
     let is_harmless = HARMLESS_PREFIXES.iter().any(|prefix| value.starts_with(*prefix));
     // Unlike credentials in a URL, an email address or a Kerberos principal has no colon.
     let has_login = value.contains('@') && value.contains(':');
     !is_harmless && (has_login || value.contains('?') || value.split(['[', ']']).any(has_stray_colon))
+}
+
+/// Whether `text` has the beginning of a certificate or key in the PEM format.
+#[must_use]
+pub fn contains_pem(text: &str) -> bool {
+    text.contains("-----BEGIN")
 }
 
 /// Whether a colon outside an IPv6 address is followed by anything but a port or a slash.

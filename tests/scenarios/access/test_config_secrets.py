@@ -107,6 +107,14 @@ def test_secret_in_place_of_a_path_or_on_its_own_line_is_hidden(monkeypatch, var
     assert f"FEATUREGRID_{variable}" in done.stdout + done.stderr
 
 
+@pytest.mark.parametrize(
+    "command", [["config", "show", "--effective", f"--config={PRIVATE_KEY}"], ["access", "check", "--", PRIVATE_KEY]]
+)
+def test_private_key_in_place_of_any_file_is_hidden(command):
+    done = featuregrid(*command, check=False)
+    assert "swordfish" not in done.stdout + done.stderr and "write the file's path" in done.stderr
+
+
 @pytest.mark.quick
 def test_paths_of_secrets_and_advice_stay_visible():
     for path in ("certificates/tls.key", "/run/secrets/key"):

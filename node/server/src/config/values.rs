@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use featuregrid_base::memory::parse_size;
-use featuregrid_base::secrets::{is_printable_path, may_contain_secret};
+use featuregrid_base::secrets::{contains_pem, is_printable_path, may_contain_secret};
 use featuregrid_kafka::{HIDDEN, KafkaSettings};
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::time::Span;
@@ -87,7 +87,7 @@ impl SettingKind {
             Self::Text | Self::SecretFile if text.trim().is_empty() => {
                 Err("is empty; write a value, or ~ to unset it".to_owned())
             }
-            Self::SecretFile if text.trim().contains('\n') || text.contains("-----BEGIN") => {
+            Self::SecretFile if text.trim().contains('\n') || contains_pem(text) => {
                 Err("is the content of a file; write the file's path".to_owned())
             }
             Self::Text | Self::Lines | Self::Secret | Self::SecretFile => Ok(()),

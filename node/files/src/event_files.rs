@@ -4,18 +4,20 @@
 //!
 //! - `json`, `tabular` and `imported` split a file into blocks, and pass them to a `feed`.
 //! - Any thread can interpret a `block`, using `log_record`, `tabular_layout`, `columns`, `nested` and `added_members`.
+//! - `column_warnings` and `member_warnings` warn of names that could be misread, in tabular files and in JSON.
 //! - `source_files` splits and interprets files on one thread.
 //! - `row_payload` turns a row into a payload.
 //! - `staged_records` warns about changes in a table's history that may have been cancelled.
 
 mod added_members;
 mod block;
-mod cell_warnings;
+mod column_warnings;
 mod columns;
 mod feed;
 mod imported;
 mod json;
 mod log_record;
+mod member_warnings;
 mod nested;
 mod row_payload;
 mod source_files;

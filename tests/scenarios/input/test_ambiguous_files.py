@@ -25,7 +25,8 @@ def evaluate(servers, events, **source):
 @pytest.mark.parametrize("other", [{"fee": {"amount": 300}}, {"sorted_by": "amount"}], ids=["nested", "value"])
 def test_name_in_another_case_is_matched_although_the_row_contains_the_declared_name(servers, other):
     events = servers.write_lines("events.jsonl", [EVENT | {"amount": 1}, EVENT | {"Amount": 20} | other])
-    assert evaluate(servers, events).column("spend") == [21]
+    result = evaluate(servers, events)
+    assert result.column("spend") == [21] and "`Amount` is read as `amount`" in result.messages
 
 
 @pytest.mark.parametrize("number", ["nan", "-inf"])
@@ -50,10 +51,34 @@ NESTED = FIELDS | {"amount": {"path": "order.net", "type": "int"}}
 @pytest.mark.parametrize(
     "member", [{"order.net": 1}, {"order": {"Net": 1}}, {"Order": {"net": 1}}, {"order": {"net": 1}}]
 )
-def test_json_lines_warn_of_a_spelling_that_a_topic_would_not_read(servers, member):
-    result = evaluate(servers, servers.write_lines("events.jsonl", [EVENT | member]), fields=NESTED)
-    assert result.column("spend") == [1]
+@pytest.mark.parametrize("exact_rows", [0, 10_000])
+def test_json_lines_warn_of_a_spelling_that_a_topic_would_not_read(servers, member, exact_rows):
+    rows = [EVENT | {"order": {"net": 1}}, EVENT | {"order": None}] * exact_rows + [EVENT | member]
+    result = evaluate(servers, servers.write_lines("events.jsonl", rows), fields=NESTED)
+    assert result.column("spend") == [exact_rows + 1]
     assert ("a topic" in result.messages) == (member != {"order": {"net": 1}})
+
+
+@pytest.mark.parametrize("name", ["events.jsonl", "events.json"])
+@pytest.mark.parametrize("member", [{"a": {"b.c": 4}}, {"a.b": {"c": 4}}, {"a": "A1", "a.b.c": 4}], ids=str)
+def test_key_with_dots_that_is_not_read_warns(servers, name, member):
+    rows = [EVENT | {"a": {"b": {"c": 1}}}, EVENT | member]
+    events = servers.write(name, json.dumps(rows)) if name == "events.json" else servers.write_lines(name, rows)
+    result = evaluate(servers, events, fields=FIELDS | {"amount": {"path": "a.b.c", "type": "int"}})
+    assert result.column("spend") == [1] and "is not read as the path `a.b" in result.messages
+
+
+def test_many_spellings_of_one_name_give_one_warning(servers):
+    rows = [EVENT | {name: 1} for name in ("Amount", "AMOUNT", "aMount")]
+    assert evaluate(servers, servers.write_lines("events.jsonl", rows)).messages.count("is read as `amount`") == 1
+
+
+def test_json_lines_warn_of_a_spelling_inside_a_list(servers):
+    rows = [EVENT | {"items": [{"net": 1}]}, EVENT | {"items": [{"net": 2}, {"Net": 4}]}]
+    fields = FIELDS | {"amount": {"path": "items.net", "type": "int"}}
+    result = evaluate(servers, servers.write_lines("events.jsonl", rows), fields=fields, explode="items")
+    assert result.column("spend") == [7]
+    assert "`items.Net` is read as `items.net`" in result.messages
 
 
 @pytest.mark.parametrize("order", [{}, None])
@@ -94,6 +119,27 @@ def test_csv_cell_that_makes_a_nested_field_doubtful_warns(servers, columns, cel
     events = servers.write("events.csv", f"user,at,{columns}\n" + "".join(f"u1,{NOON},{row}\n" for row in cells))
     messages = evaluate(servers, events, fields=NESTED).messages
     assert warning in messages if warning else "warning" not in messages
+
+
+@pytest.mark.parametrize(("order", "is_warned"), [(' {"net": 1}', True), ('{"tax": 1}', False), ("1001", False)])
+def test_parquet_text_column_with_the_path_warns_beside_a_flat_column(servers, order, is_warned):
+    events = servers.path("events.parquet")
+    pq.write_table(pa.Table.from_pylist([EVENT | {"order": order, "order.net": 2}]), events)
+    result = evaluate(servers, events, fields=NESTED)
+    assert result.column("spend") == [2]
+    assert ("to read it from `order` instead" in result.messages) == is_warned
+
+
+def test_json_text_inside_a_struct_warns_beside_a_flat_column(servers):
+    events = servers.path("events.parquet")
+    pq.write_table(pa.Table.from_pylist([EVENT | {"a": {"b": '{"c": 1}'}, "a.b.c": None}]), events)
+    fields = FIELDS | {"amount": {"path": "a.b.c", "type": "int"}}
+    assert "to read it from `a` instead" in evaluate(servers, events, fields=fields).messages
+
+
+def test_json_in_a_cell_may_begin_with_a_space(servers):
+    events = servers.write("events.csv", f'user,at,order\nu1,{NOON}," {{""net"": 2}}"\n')
+    assert evaluate(servers, events, fields=NESTED).column("spend") == [2]
 
 
 def test_plain_parquet_column_warns_unless_it_has_the_field_name(servers):

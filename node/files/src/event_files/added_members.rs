@@ -10,10 +10,9 @@ use featuregrid_protocol::plan::{PathStep, ReadingVersion, RecordPart};
 
 use super::EventFile;
 use super::columns::{FieldUse, named_slots};
-use super::feed::EventFeed;
 use super::json::JsonMembers;
 use crate::input::cell::{TableCell, json_object};
-use crate::input::name_tree::NameTree;
+use crate::input::name_tree::{NameTree, OtherName};
 use crate::input::{members, names};
 
 /// Members that the definitions declare, and that a payload has under another name or in a folder name.
@@ -30,16 +29,16 @@ pub(super) struct AddedMembers<'a> {
     is_lenient: bool,
 }
 
-struct DeclaredMember<'a> {
-    name: &'a str,
+pub(super) struct DeclaredMember<'a> {
+    pub(super) name: &'a str,
     /// The steps of the field's path before any list index, beginning with `name`.
-    path: Vec<&'a str>,
+    pub(super) path: Vec<&'a str>,
     /// Each step as a JSON key: `"name":`.
     keys: Vec<String>,
     /// The dotted top-level name that may stand for a whole nested path.
     flat_name: Option<String>,
     /// The name of the field that reads the member. A row of a tabular file that lacks the member may use this name.
-    field: Option<&'a str>,
+    pub(super) field: Option<&'a str>,
     /// The value from a folder name, if any.
     constant: Option<TableCell<'a>>,
 }
@@ -70,70 +69,16 @@ impl<'a> DeclaredMember<'a> {
     }
 
     /// Whether `row` has the first step of the path or the flat name, in any spelling.
-    fn is_in(&self, row: &JsonMembers<'_>) -> bool {
+    pub(super) fn is_in(&self, row: &JsonMembers<'_>) -> bool {
         let is_flat_name = |key: &str| self.flat_name.as_ref().is_some_and(|flat| names::are_alike(key, flat));
         row.keys().any(|key| names::are_alike(key, self.name) || is_flat_name(key))
     }
 }
 
-/// Notices a field that some rows of a tabular file have at its path, and others only under its name. That name may
-/// belong to an unrelated member, which is then read wherever the writer has omitted a null.
-pub(super) struct MixedNames(Vec<NameUse>);
-
-struct NameUse {
-    /// An index into `AddedMembers::declared`.
-    member: usize,
-    has_rows_with_path: bool,
-    /// The first line that is read by the field's name.
-    line_with_name: Option<usize>,
-}
-
-impl MixedNames {
-    pub(super) fn new(added: &AddedMembers<'_>) -> Self {
-        let is_renamed = |member: &DeclaredMember<'_>| member.field.is_some_and(|field| field != member.name);
-        let renamed = (0..added.declared.len()).filter(|at| is_renamed(&added.declared[*at]));
-        Self(renamed.map(|member| NameUse { member, has_rows_with_path: false, line_with_name: None }).collect())
-    }
-
-    /// Returns a warning for each field that this row shows to be mixed. Each field is reported once.
-    pub(super) fn note_row(&mut self, added: &AddedMembers<'_>, line: usize, payload: &str) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if self.0.is_empty() {
-            return warnings;
-        }
-        let repaired = quote_non_finite(payload);
-        let Ok(row) = members(repaired.as_deref().unwrap_or(payload)) else { return warnings };
-
-        for mut usage in std::mem::take(&mut self.0) {
-            let member = &added.declared[usage.member];
-            if member.is_in(&row) {
-                usage.has_rows_with_path = true;
-            } else if matches!(added.alias(member.field, &row), Ok(Some(_))) {
-                usage.line_with_name.get_or_insert(line);
-            }
-
-            match (usage.line_with_name, member.field) {
-                (Some(line), Some(field)) if usage.has_rows_with_path => warnings.push(format!(
-                    "field `{field}` is read from `{}`, but from `{field}` in rows without `{}`, first in line {line}; if that member is unrelated, rename it",
-                    member.path.join("."),
-                    member.name
-                )),
-                _ => self.0.push(usage),
-            }
-        }
-        warnings
-    }
-}
-
 impl<'a> AddedMembers<'a> {
     /// `first` is the file's first row. `is_tabular` means that the file is a JSON array of rows, whose names are
-    /// matched as loosely as CSV columns, without a warning.
-    pub(super) fn new(
-        file: &EventFile<'a>,
-        first: &JsonMembers<'_>,
-        is_tabular: bool,
-        feed: &mut EventFeed<'_, '_>,
-    ) -> anyhow::Result<Self> {
+    /// matched as loosely as CSV columns.
+    pub(super) fn new(file: &EventFile<'a>, first: &JsonMembers<'_>, is_tabular: bool) -> Self {
         let has_index = file.source.slots().any(|field| field.path.iter().any(|step| step.name().is_none()));
         let added = Self {
             declared: DeclaredMember::all(file, is_tabular),
@@ -143,41 +88,38 @@ impl<'a> AddedMembers<'a> {
             is_lenient: file.source.event_timestamp.rules.reading == ReadingVersion::Two,
         };
 
-        for member in added.declared.iter().filter(|member| !is_tabular && !first.contains_key(member.name)) {
-            // An ambiguous name is reported with its line when the row is read.
-            if let Ok(Some(alias)) = added.alias([member.name], first) {
-                let warning = format!("`{alias}` is read as `{}`; in a topic, names must match exactly", member.name);
-                feed.warn(file.path(), warning)?;
-            }
-        }
-
         let expects_additions = added.missing_in(first).is_ok_and(|missing| !missing.is_empty());
-        Ok(Self { expects_additions, ..added })
+        Self { expects_additions, ..added }
     }
 
-    /// Warnings about the nested paths that `payload` has only in another spelling, which a topic would not read.
-    pub(super) fn nested_alias_warnings(&self, payload: &str) -> Vec<String> {
-        let Ok(Some(extended)) = self.extend(payload) else { return Vec::new() };
-        let row = members(payload).unwrap_or_default();
+    pub(super) fn declared(&self) -> &[DeclaredMember<'a>] {
+        &self.declared
+    }
 
-        let mut warnings = Vec::new();
-        for member in &self.declared {
-            let Some(path) = member.flat_name.as_deref() else { continue };
-            if has_path(payload, &member.keys) || !has_path(&extended, &member.keys) {
-                continue;
-            }
-            if let Ok(Some(flat)) = self.alias([path], &row) {
-                warnings.push(format!("the key `{flat}` is read as a nested path; a topic needs path: [\"{flat}\"]"));
-            } else if row.contains_key(member.name) && self.nested.may_have_alias(payload) {
-                warnings.push(format!("`{path}` is read in another spelling; in a topic, names must match exactly"));
-            }
-        }
-        warnings
+    /// Whether any field is read from inside an object or a list.
+    pub(super) fn has_nested_paths(&self) -> bool {
+        self.reads_lists || self.declared.iter().any(|member| member.path.len() > 1)
+    }
+
+    pub(super) fn other_names(&self, payload: &str) -> Vec<OtherName> {
+        self.nested.other_names(payload)
+    }
+
+    /// The top-level keys of `payload` that are read as a whole nested path. `row` has the members of `payload`.
+    pub(super) fn used_flat_keys<'r>(&self, payload: &str, row: &'r JsonMembers<'_>) -> Vec<&'r str> {
+        // An ambiguous name is reported with its line when the row is read.
+        let Ok(Some(extended)) = self.extend(payload) else { return Vec::new() };
+        let respelled = self.nested.complete(payload).ok().flatten();
+        let without_flat_keys = respelled.as_deref().unwrap_or(payload);
+
+        let is_added = |keys: &[String]| !has_path(without_flat_keys, keys) && has_path(&extended, keys);
+        let added = self.declared.iter().filter(|member| is_added(&member.keys));
+        added.filter_map(|member| self.alias(&member.flat_name, row).ok().flatten()).collect()
     }
 
     /// The undeclared member of `object` that resembles the earliest of the `wanted` names.
     /// Fails if several members fit equally well.
-    fn alias<'r>(
+    pub(super) fn alias<'r>(
         &self,
         wanted: impl IntoIterator<Item = impl AsRef<str>>,
         object: &'r JsonMembers<'_>,
@@ -210,7 +152,7 @@ impl<'a> AddedMembers<'a> {
 
     /// Whether `payload` has all declared paths. Unusual spacing or escapes give a false negative, which only costs
     /// time.
-    fn has_all_members(&self, payload: &str) -> bool {
+    pub(super) fn has_all_members(&self, payload: &str) -> bool {
         if self.declared.is_empty() {
             return true;
         }

@@ -17,7 +17,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::TableValue;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, RecordPart, SourcePlan, TimeUnit};
 
-use crate::input::cell::{TableCell, is_number};
+use crate::input::cell::{TableCell, is_number, looks_like_json};
 use crate::input::column::TableColumn;
 use crate::input::name_tree::NameTree;
 use crate::input::{ColumnKind, members, names};
@@ -391,7 +391,7 @@ impl<'p> FieldColumn<'p> {
         match self.typed(cell, is_untyped) {
             // Only JSON is searched for the rest of the path. Any other cell is the value itself, as in a column `user`
             // that holds the field at `user.id`.
-            TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
+            TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && looks_like_json(&json) => {
                 follow_json(&json, rest)
             }
             cell => self.decode_cell(cell),

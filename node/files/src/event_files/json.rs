@@ -13,10 +13,11 @@ use featuregrid_protocol::plan::{RecordFormat, RecordPart};
 use serde_json::value::RawValue;
 
 use super::EventFile;
-use super::added_members::{AddedMembers, MixedNames};
+use super::added_members::AddedMembers;
 use super::block::BlockRows;
 use super::feed::EventFeed;
 use super::log_record::{FileRecord, LogColumn};
+use super::member_warnings::MemberWarnings;
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
 use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
@@ -35,30 +36,22 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     let is_tabular = rows.layout == JsonLayout::Array && !has_log_records;
     let order = feed.begin_file(is_tabular)?;
 
-    let added_members = if has_log_records {
-        AddedMembers::default()
-    } else {
-        AddedMembers::new(&file, &first_members, is_tabular, feed)?
-    };
-    if !is_tabular {
-        for warning in added_members.nested_alias_warnings(&first_text) {
-            feed.warn(file.path(), warning)?;
-        }
-    }
+    let added_members =
+        if has_log_records { AddedMembers::default() } else { AddedMembers::new(&file, &first_members, is_tabular) };
     let is_json = are_payloads_json(&file.source.format, has_log_records, &first_members);
     // A producer that sends the file line by line also sends its byte order mark. So the mark is restored, and the
     // source's `reading` setting decides its effect, as in a topic.
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !has_log_records;
     let reader = Arc::new(JsonReader { file, order, has_log_records, is_json, restores_mark, added_members });
 
-    let mut mixed_names = MixedNames::new(&reader.added_members);
+    let mut member_warnings = MemberWarnings::new(&reader.added_members, is_tabular);
     let mut rows = [Ok((first_line, first_text))].into_iter().chain(rows).peekable();
     while rows.peek().is_some() {
         let mut block = JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
         // The rows before an unreadable one are sent, because one of them may have the first error.
         let filled = block.fill(&mut rows);
         for (line, place) in &block.rows {
-            for warning in mixed_names.note_row(&reader.added_members, *line, &block.text[place.clone()]) {
+            for warning in member_warnings.note_row(*line, &block.text[place.clone()]) {
                 feed.warn(reader.file.path(), warning)?;
             }
         }

@@ -5,7 +5,7 @@ use anyhow::bail;
 use featuregrid_protocol::plan::{PathStep, RecordPart, SourcePlan};
 
 use super::columns::FieldColumn;
-use crate::input::cell::{TableCell, json_object};
+use crate::input::cell::{TableCell, json_object, looks_like_json};
 use crate::input::column::TableColumn;
 use crate::input::name_tree::NameTree;
 use crate::input::names;
@@ -78,7 +78,7 @@ impl<'p> ListColumn<'p> {
 /// Treats a text that looks like a JSON array or object as nested JSON.
 fn unquoted(cell: TableCell<'_>) -> TableCell<'_> {
     match cell {
-        TableCell::Text(json) if json.starts_with(['[', '{']) => TableCell::Nested(json),
+        TableCell::Text(json) if looks_like_json(&json) => TableCell::Nested(json),
         other => other,
     }
 }

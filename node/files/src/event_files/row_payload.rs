@@ -12,7 +12,7 @@ use featuregrid_protocol::plan::{CsvFormat, FieldEncoding, PathStep, RecordForma
 
 use super::columns::{FieldColumn, FieldUse};
 use super::tabular_layout::TableLayout;
-use crate::input::cell::{TableCell, is_number, json_object};
+use crate::input::cell::{TableCell, is_number, json_object, looks_like_json};
 
 pub(crate) const USE_RECORDS: &str =
     "push a file of records as their producer writes them, or add this file with `featuregrid import`";
@@ -107,7 +107,7 @@ fn insert_field<'a>(
     let is_inside_cell = !place.rest.is_empty();
     let (steps, cell) = match column_cell {
         // The JSON that encloses the field is copied whole, to the path of its column.
-        TableCell::Nested(json) | TableCell::Text(json) if is_inside_cell && json.starts_with(['{', '[']) => {
+        TableCell::Nested(json) | TableCell::Text(json) if is_inside_cell && looks_like_json(json) => {
             // Member names match loosely in a file, but exactly in a payload, where the value would be lost.
             let is_found = follow_json(json, place.rest) != DecodedField::Missing;
             ensure!(

@@ -14,7 +14,7 @@ use parquet::file::reader::ChunkReader;
 
 use super::EventFile;
 use super::block::BlockRows;
-use super::cell_warnings::CellWarnings;
+use super::column_warnings::CellWarnings;
 use super::feed::EventFeed;
 use super::log_record::FileRecord;
 use super::row_payload;
@@ -50,8 +50,9 @@ pub(super) fn read_parquet<'p>(
     let schema = table.schema();
     let (names, types) = schema.fields().iter().map(|field| (field.name().clone(), field.data_type().clone())).unzip();
     let layout = TableLayout::new(file, names, types, feed)?;
-    let selected =
-        (0..schema.fields().len()).filter(|column| layout.reads_all_columns || layout.uses(*column)).collect();
+    let watched = CellWarnings::new(&layout);
+    let is_needed = |column: &usize| layout.reads_all_columns || layout.uses(*column) || watched.watches(*column);
+    let selected = (0..schema.fields().len()).filter(is_needed).collect();
     let reader = Arc::new(TableReader { layout, selected, location: |path, row| RowLocation::Row(path, row) });
     reader.send(table.batches(reader.layout.file.path(), reader.selected.clone())?, feed)
 }
@@ -71,10 +72,10 @@ impl<'p> TableReader<'p> {
         batches: impl Iterator<Item = anyhow::Result<TableBatch>>,
         feed: &mut EventFeed<'_, 'p>,
     ) -> anyhow::Result<()> {
-        let mut cell_warnings = CellWarnings::new(&self.layout, &self.selected);
+        let mut cell_warnings = CellWarnings::new(&self.layout);
         for batch in batches {
             let batch = batch?;
-            for warning in cell_warnings.note_batch(&batch) {
+            for warning in cell_warnings.note_batch(&batch, &self.selected) {
                 feed.warn(self.layout.file.path(), warning)?;
             }
             let block = TableBlock { reader: Arc::clone(self), batch, columns: OnceCell::new() };

@@ -12,8 +12,8 @@ use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::RecordPart;
 
 use super::EventFile;
-use super::cell_warnings::competition_warning;
-use super::columns::{FieldColumn, candidates, holds_path, named_slots, respell_nested};
+use super::column_warnings::header_warnings;
+use super::columns::{FieldColumn, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
@@ -111,7 +111,9 @@ impl<'p> TableLayout<'p> {
             return Ok(());
         }
 
-        self.warn_of_competing_columns(feed)?;
+        for warning in header_warnings(self) {
+            feed.warn(path, warning)?;
+        }
 
         // Only erasures need former key fields. A reader of all columns sends the rows to the cluster, which applies
         // the erasures.
@@ -126,38 +128,6 @@ impl<'p> TableLayout<'p> {
             feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
         }
         Ok(())
-    }
-
-    /// Warns of a column that could also hold a field, as in a file that merges exports with different names.
-    fn warn_of_competing_columns(&self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
-        for ((name, _), place) in named_slots(self.file.source).zip(&self.fields) {
-            let chosen = &self.names[place.column];
-            for at in (0..self.names.len()).filter(|at| self.competes(*at, name, place)) {
-                feed.warn(self.file.path(), competition_warning(name, chosen, &self.names[at]))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether the column `at` could hold the field `name`, which is read from `place`.
-    fn competes(&self, at: usize, name: &str, place: &FieldColumn<'_>) -> bool {
-        let choices = candidates(name, place.field);
-        let rank_of =
-            |column: usize| choices.iter().position(|(choice, _)| names::are_alike(choice, &self.names[column]));
-        let Some(rank) = rank_of(at).filter(|_| at != place.column) else { return false };
-        let (choice, rest) = &choices[rank];
-
-        // A struct that has the path competes even if other fields read it, unless they declare another spelling.
-        let is_struct_with_path = !rest.is_empty() && self.types.get(at).is_some_and(|kind| holds_path(kind, rest));
-        if is_struct_with_path && (self.names[at] == *choice || !self.is_used(at)) {
-            return true;
-        }
-        // Any other column competes if only its spelling has kept it from being chosen.
-        !self.is_used(at) && self.names[at] != *choice && Some(rank) <= rank_of(place.column)
-    }
-
-    fn is_used(&self, column: usize) -> bool {
-        self.fields.iter().any(|place| place.column == column)
     }
 
     /// Selects the columns with record metadata, and warns about missing ones that fields depend on.

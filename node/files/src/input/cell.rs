@@ -242,6 +242,11 @@ fn write_object<'a>(
     Ok(())
 }
 
+/// Whether a text begins like a JSON object or array.
+pub(crate) fn looks_like_json(text: &str) -> bool {
+    text.trim_ascii_start().starts_with(['{', '['])
+}
+
 /// Whether text is a number in JSON notation, which excludes codes such as `007` and `+49`.
 pub fn is_number(text: &str) -> bool {
     text.parse::<serde_json::Number>().is_ok()

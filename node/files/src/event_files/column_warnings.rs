@@ -1,0 +1,137 @@
+//! Warns of CSV or Parquet columns that could be misread.
+//!
+//! The header shows if two columns could hold a field, as in a file that merges exports with different names. Other
+//! doubts show only in the cells, because a text column may hold JSON or plain values. For a field `total` with the
+//! path `order.total`, there are three such cases:
+//!
+//! - The column `order` has a plain value, which is read as the total, but may be an order number.
+//! - The column `order` has JSON with `Total`, which is not read, because names inside a text must match exactly.
+//! - The field is read from a column `order.total`, while JSON in the column `order` has a total too.
+
+use arrow_array::ArrayRef;
+use arrow_schema::DataType;
+use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_protocol::plan::PathStep;
+
+use super::columns::{FieldColumn, candidates, holds_path, named_slots};
+use super::tabular_layout::TableLayout;
+use crate::input::cell::{TableCell, looks_like_json};
+use crate::input::{TableBatch, names};
+
+/// A warning for each column that could hold a field which is read from another column.
+pub(super) fn header_warnings(layout: &TableLayout<'_>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for ((field, _), place) in named_slots(layout.file.source).zip(&layout.fields) {
+        for at in (0..layout.names.len()).filter(|at| competes(layout, *at, field, place)) {
+            warnings.push(competition_warning(field, &layout.names[place.column], &layout.names[at]));
+        }
+    }
+    warnings
+}
+
+/// Whether the column `at` could hold `field`, which is read from `place`.
+fn competes(layout: &TableLayout<'_>, at: usize, field: &str, place: &FieldColumn<'_>) -> bool {
+    let choices = candidates(field, place.field);
+    let rank_of =
+        |column: usize| choices.iter().position(|(choice, _)| names::are_alike(choice, &layout.names[column]));
+    let Some(rank) = rank_of(at).filter(|_| at != place.column) else { return false };
+    let (choice, rest) = &choices[rank];
+    let is_exact = layout.names[at] == *choice;
+    let is_used = layout.fields.iter().any(|other| other.column == at);
+
+    // A struct that has the path competes even if other fields read it, unless they declare another spelling.
+    let is_struct_with_path = !rest.is_empty() && layout.types.get(at).is_some_and(|kind| holds_path(kind, rest));
+    if is_struct_with_path && (is_exact || !is_used) {
+        return true;
+    }
+    // Any other column competes if only its spelling has kept it from being chosen.
+    !is_used && !is_exact && Some(rank) <= rank_of(place.column)
+}
+
+/// The columns that have not caused a warning yet.
+pub(super) struct CellWarnings<'l>(Vec<WatchedColumn<'l>>);
+
+/// A column whose name is the beginning of a field's path.
+struct WatchedColumn<'l> {
+    field: &'l str,
+    place: &'l FieldColumn<'l>,
+    /// The name of the column from which the field is read.
+    chosen: &'l str,
+    name: &'l str,
+    /// The index of the column among those of the file.
+    index: usize,
+    /// The path inside the cell.
+    rest: &'l [PathStep],
+}
+
+impl<'l> CellWarnings<'l> {
+    pub(super) fn new(layout: &'l TableLayout<'_>) -> Self {
+        let mut watched = Vec::new();
+        for ((field, _), place) in named_slots(layout.file.source).zip(&layout.fields) {
+            for (candidate, rest) in candidates(field, place.field).into_iter().filter(|(_, rest)| !rest.is_empty()) {
+                let Some(index) = names::find(layout.names.iter(), &candidate) else { continue };
+                // A struct's type does not show what a map or a text inside it holds.
+                let is_settled_by_type =
+                    |kind: &DataType| kind.is_nested() && (index == place.column || holds_path(kind, rest));
+                if !layout.types.get(index).is_some_and(is_settled_by_type) {
+                    let chosen = &layout.names[place.column];
+                    let name = &layout.names[index];
+                    watched.push(WatchedColumn { field, place, chosen, name, index, rest });
+                }
+            }
+        }
+        Self(watched)
+    }
+
+    /// Whether the cells of this column must be read, even if no field uses them.
+    pub(super) fn watches(&self, index: usize) -> bool {
+        self.0.iter().any(|column| column.index == index)
+    }
+
+    /// Returns at most one warning for each field and column of the whole file. `selected` has the index of each
+    /// column of the batch among those of the file.
+    pub(super) fn note_batch(&mut self, batch: &TableBatch, selected: &[usize]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for column in std::mem::take(&mut self.0) {
+            // A column from a folder name is not in the batches.
+            let Some(in_batch) = selected.iter().position(|index| *index == column.index) else { continue };
+            match column.first_warning(&batch.columns[in_batch]) {
+                Some(warning) => warnings.push(warning),
+                None => self.0.push(column),
+            }
+        }
+        warnings
+    }
+}
+
+impl WatchedColumn<'_> {
+    fn first_warning(&self, cells: &ArrayRef) -> Option<String> {
+        (0..cells.len()).find_map(|row| self.warning(&TableCell::of(cells, row)))
+    }
+
+    fn warning(&self, cell: &TableCell<'_>) -> Option<String> {
+        let Self { field, place, chosen, name, rest, .. } = *self;
+        let is_chosen = name == chosen;
+        match cell {
+            TableCell::Null => None,
+            TableCell::Text(text) if text.is_empty() => None,
+            TableCell::Text(json) | TableCell::Nested(json) if looks_like_json(json) => {
+                let has_path = || follow_json(json, rest) != DecodedField::Missing;
+                if !is_chosen {
+                    return has_path().then(|| competition_warning(field, chosen, name));
+                }
+                (place.nested.may_have_alias(json) && !has_path()).then(|| format!(
+                    "the JSON in column `{name}` lacks the path of field `{field}` in some rows, where a name may be spelled differently; names inside a text must match exactly"
+                ))
+            }
+            // A column that has the field's own name is meant for the field, as `user` is for the path `user.id`.
+            _ => (is_chosen && !names::are_alike(name, field)).then(|| format!(
+                "column `{name}` has plain values instead of JSON, and each is read as the whole field `{field}`; if the column is unrelated, rename it"
+            )),
+        }
+    }
+}
+
+fn competition_warning(field: &str, chosen: &str, other: &str) -> String {
+    format!("field `{field}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`")
+}

@@ -5,6 +5,7 @@
 //! - `json`, `tabular` and `imported` split a file into blocks, and pass them to a `feed`.
 //! - Any thread can interpret a `block`, using `log_record`, `tabular_layout`, `columns`, `nested` and `added_members`.
 //! - `column_warnings` and `member_warnings` warn of names that could be misread, in tabular files and in JSON.
+//!   They use `shapes` to skip rows that are like earlier ones.
 //! - `source_files` splits and interprets files on one thread.
 //! - `row_payload` turns a row into a payload.
 //! - `staged_records` warns about changes in a table's history that may have been cancelled.
@@ -20,6 +21,7 @@ mod log_record;
 mod member_warnings;
 mod nested;
 mod row_payload;
+mod shapes;
 mod source_files;
 mod staged_records;
 mod tabular;

@@ -60,12 +60,34 @@ def test_json_lines_warn_of_a_spelling_that_a_topic_would_not_read(servers, memb
 
 
 @pytest.mark.parametrize("name", ["events.jsonl", "events.json"])
-@pytest.mark.parametrize("member", [{"a": {"b.c": 4}}, {"a.b": {"c": 4}}, {"a": "A1", "a.b.c": 4}], ids=str)
-def test_key_with_dots_that_is_not_read_warns(servers, name, member):
+@pytest.mark.parametrize(
+    "member",
+    [
+        {"a": {"b.c": 4}},
+        {"a.b": {"c": 4}},
+        {"a": "A1", "a.b.c": 4},
+        {"a": None, "A": {"b": {"c": 4}}},
+        {"a": {"b": {"c": None, "C": 4}}},
+        {"a": '{"B": {"c": 4}}'},
+    ],
+    ids=str,
+)
+def test_member_that_resembles_a_path_and_is_not_read_warns(servers, name, member):
     rows = [EVENT | {"a": {"b": {"c": 1}}}, EVENT | member]
     events = servers.write(name, json.dumps(rows)) if name == "events.json" else servers.write_lines(name, rows)
     result = evaluate(servers, events, fields=FIELDS | {"amount": {"path": "a.b.c", "type": "int"}})
-    assert result.column("spend") == [1] and "is not read as the path `a.b" in result.messages
+    assert result.column("spend") == [1] and "is not read as the path `a" in result.messages
+
+
+@pytest.mark.parametrize("inner", [{"b": {"C": 4}}, {"b.c": 4}, {"b": {"d": 4}}], ids=str)
+@pytest.mark.parametrize("encode", [dict, json.dumps], ids=["struct", "text"])
+def test_parquet_member_that_resembles_a_path_and_is_not_read_warns(servers, inner, encode):
+    events = servers.path("events.parquet")
+    rows = [EVENT | {"a": encode(cell)} for cell in ({"b": {"c": 1}}, inner)]
+    pq.write_table(pa.Table.from_struct_array(pa.array(rows)), events)
+    result = evaluate(servers, events, fields=FIELDS | {"amount": {"path": "a.b.c", "type": "int"}})
+    assert result.column("spend") == [1]
+    assert ("is not read as the path `a.b.c`" in result.messages) == (inner != {"b": {"d": 4}})
 
 
 def test_many_spellings_of_one_name_give_one_warning(servers):

@@ -96,11 +96,6 @@ impl<'a> AddedMembers<'a> {
         &self.declared
     }
 
-    /// Whether any field is read from inside an object or a list.
-    pub(super) fn has_nested_paths(&self) -> bool {
-        self.reads_lists || self.declared.iter().any(|member| member.path.len() > 1)
-    }
-
     pub(super) fn other_names(&self, payload: &str) -> Vec<OtherName> {
         self.nested.other_names(payload)
     }
@@ -152,7 +147,7 @@ impl<'a> AddedMembers<'a> {
 
     /// Whether `payload` has all declared paths. Unusual spacing or escapes give a false negative, which only costs
     /// time.
-    pub(super) fn has_all_members(&self, payload: &str) -> bool {
+    fn has_all_members(&self, payload: &str) -> bool {
         if self.declared.is_empty() {
             return true;
         }

@@ -5,15 +5,17 @@
 //! path `order.total`, there are three such cases:
 //!
 //! - The column `order` has a plain value, which is read as the total, but may be an order number.
-//! - The column `order` has JSON with `Total`, which is not read, because names inside a text must match exactly.
+//! - The column `order` has a member that resembles the path and is not read, such as `Total` inside a JSON text.
 //! - The field is read from a column `order.total`, while JSON in the column `order` has a total too.
 
 use arrow_array::ArrayRef;
 use arrow_schema::DataType;
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_protocol::plan::PathStep;
+use serde::de::IgnoredAny;
 
 use super::columns::{FieldColumn, candidates, holds_path, named_slots};
+use super::shapes::SeenShapes;
 use super::tabular_layout::TableLayout;
 use crate::input::cell::{TableCell, looks_like_json};
 use crate::input::{TableBatch, names};
@@ -62,6 +64,7 @@ struct WatchedColumn<'l> {
     index: usize,
     /// The path inside the cell.
     rest: &'l [PathStep],
+    shapes: SeenShapes,
 }
 
 impl<'l> CellWarnings<'l> {
@@ -70,13 +73,16 @@ impl<'l> CellWarnings<'l> {
         for ((field, _), place) in named_slots(layout.file.source).zip(&layout.fields) {
             for (candidate, rest) in candidates(field, place.field).into_iter().filter(|(_, rest)| !rest.is_empty()) {
                 let Some(index) = names::find(layout.names.iter(), &candidate) else { continue };
-                // A struct's type does not show what a map or a text inside it holds.
-                let is_settled_by_type =
-                    |kind: &DataType| kind.is_nested() && (index == place.column || holds_path(kind, rest));
+                // Another struct that has the path has got its warning from the header.
+                let is_settled_by_type = |kind: &DataType| match index == place.column {
+                    true => !place.nested.may_have_unread_names(kind),
+                    false => holds_path(kind, rest),
+                };
                 if !layout.types.get(index).is_some_and(is_settled_by_type) {
                     let chosen = &layout.names[place.column];
                     let name = &layout.names[index];
-                    watched.push(WatchedColumn { field, place, chosen, name, index, rest });
+                    let shapes = SeenShapes::default();
+                    watched.push(WatchedColumn { field, place, chosen, name, index, rest, shapes });
                 }
             }
         }
@@ -92,7 +98,7 @@ impl<'l> CellWarnings<'l> {
     /// column of the batch among those of the file.
     pub(super) fn note_batch(&mut self, batch: &TableBatch, selected: &[usize]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for column in std::mem::take(&mut self.0) {
+        for mut column in std::mem::take(&mut self.0) {
             // A column from a folder name is not in the batches.
             let Some(in_batch) = selected.iter().position(|index| *index == column.index) else { continue };
             match column.first_warning(&batch.columns[in_batch]) {
@@ -105,24 +111,31 @@ impl<'l> CellWarnings<'l> {
 }
 
 impl WatchedColumn<'_> {
-    fn first_warning(&self, cells: &ArrayRef) -> Option<String> {
+    fn first_warning(&mut self, cells: &ArrayRef) -> Option<String> {
         (0..cells.len()).find_map(|row| self.warning(&TableCell::of(cells, row)))
     }
 
-    fn warning(&self, cell: &TableCell<'_>) -> Option<String> {
+    fn warning(&mut self, cell: &TableCell<'_>) -> Option<String> {
         let Self { field, place, chosen, name, rest, .. } = *self;
         let is_chosen = name == chosen;
         match cell {
             TableCell::Null => None,
             TableCell::Text(text) if text.is_empty() => None,
             TableCell::Text(json) | TableCell::Nested(json) if looks_like_json(json) => {
-                let has_path = || follow_json(json, rest) != DecodedField::Missing;
                 if !is_chosen {
-                    return has_path().then(|| competition_warning(field, chosen, name));
+                    let has_path = follow_json(json, rest) != DecodedField::Missing;
+                    return has_path.then(|| competition_warning(field, chosen, name));
                 }
-                (place.nested.may_have_alias(json) && !has_path()).then(|| format!(
-                    "the JSON in column `{name}` lacks the path of field `{field}` in some rows, where a name may be spelled differently; names inside a text must match exactly"
-                ))
+                if self.shapes.has_shape_of(json) || serde_json::from_str::<IgnoredAny>(json).is_err() {
+                    return None;
+                }
+                self.shapes.remember_last();
+
+                let other_names = match cell {
+                    TableCell::Text(_) => place.nested.other_names_in_text(json),
+                    _ => place.nested.other_names(json),
+                };
+                other_names.into_iter().find_map(|other| other.inside(name, name).why_unread())
             }
             // A column that has the field's own name is meant for the field, as `user` is for the path `user.id`.
             _ => (is_chosen && !names::are_alike(name, field)).then(|| format!(
@@ -133,5 +146,7 @@ impl WatchedColumn<'_> {
 }
 
 fn competition_warning(field: &str, chosen: &str, other: &str) -> String {
-    format!("field `{field}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`")
+    format!(
+        "field `{field}` is read from column `{chosen}`; to read it from `{other}` instead, remove `{chosen}`; if each has some of the values, merge them"
+    )
 }

@@ -1,9 +1,12 @@
 //! Adds the declared spelling of nested JSON members, because the decoder matches names exactly. An *alias* is an
 //! undeclared member whose name is like a declared one. JSON that is held in a text is left as written.
 
+mod other_names;
+
 use featuregrid_protocol::plan::{PathStep, RecordPart, SourcePlan};
 use serde_json::value::RawValue;
 
+pub(crate) use self::other_names::{NameForm, OtherName};
 use super::cell::{TableCell, json_object};
 use super::{members, names};
 
@@ -11,21 +14,6 @@ use super::{members, names};
 #[derive(Default)]
 pub struct NameTree {
     children: Vec<(String, Self)>,
-}
-
-/// A member that stands for a declared path. Both paths are written with dots, and without list indexes.
-pub(crate) struct OtherName {
-    pub(crate) form: NameForm,
-    pub(crate) written: String,
-    pub(crate) declared: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NameForm {
-    /// Another spelling of one step, which `complete` repeats under the declared name.
-    Alias,
-    /// One key for several steps, such as `order.total`, in an object that has no nested value there.
-    Dotted,
 }
 
 impl NameTree {
@@ -89,50 +77,6 @@ impl NameTree {
             .any(|(name, child)| (name != key && names::are_alike(name, key)) || child.has_other_spelling(key))
     }
 
-    /// The members of `json` that stand for a declared path under another name.
-    pub(crate) fn other_names(&self, json: &str) -> Vec<OtherName> {
-        if self.children.is_empty() {
-            return Vec::new();
-        }
-        if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(json) {
-            return items.iter().flat_map(|item| self.other_names(item.get())).collect();
-        }
-
-        let object = members(json).unwrap_or_default();
-        let mut found = Vec::new();
-        for (name, child) in &self.children {
-            let Ok(Some(key)) = self.key_for(name, object.keys()) else { continue };
-            if key != name {
-                found.push(OtherName { form: NameForm::Alias, written: key.to_owned(), declared: name.clone() });
-            }
-            for OtherName { form, written, declared } in child.other_names(object[key].get()) {
-                let written = format!("{key}.{written}");
-                found.push(OtherName { form, written, declared: format!("{name}.{declared}") });
-            }
-        }
-        for (key, value) in object.iter().filter(|(key, _)| key.contains('.') && self.child(key).is_none()) {
-            if let Some(steps) = self.declared_steps(key)
-                && value.get() != "null"
-                && !has_value(json, &steps)
-            {
-                found.push(OtherName { form: NameForm::Dotted, written: key.clone(), declared: steps.join(".") });
-            }
-        }
-        found
-    }
-
-    /// The declared spelling of each step of the path `dotted`, if the tree has such a path.
-    fn declared_steps(&self, dotted: &str) -> Option<Vec<&str>> {
-        let mut tree = self;
-        let mut steps = Vec::new();
-        for step in dotted.split('.') {
-            let (name, child) = tree.children.iter().find(|(name, _)| names::are_alike(name, step))?;
-            steps.push(name.as_str());
-            tree = child;
-        }
-        Some(steps)
-    }
-
     /// The key that holds the declared `name`: the name itself, or its alias. Fails if the name is ambiguous.
     fn key_for<'k>(&self, name: &str, keys: impl Iterator<Item = &'k String>) -> anyhow::Result<Option<&'k str>> {
         names::find_member(keys.map(String::as_str).filter(|key| *key == name || self.child(key).is_none()), name)
@@ -170,13 +114,6 @@ impl NameTree {
     }
 }
 
-/// Whether `json` has a value other than null at `path`, in any spelling.
-fn has_value(json: &str, path: &[&str]) -> bool {
-    let [step, rest @ ..] = path else { return json != "null" };
-    let object = members(json).unwrap_or_default();
-    object.iter().any(|(key, inner)| names::are_alike(key, step) && has_value(inner.get(), rest))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,21 +128,6 @@ mod tests {
     fn each_item_of_a_list_gets_the_declared_name() {
         let completed = tree().complete(r#"{"items":[{"id":1},null,{"ID" : 2.50}]}"#).unwrap().unwrap();
         assert_eq!(completed, r#"{"items":[{"id":1},null,{"ID":2.50,"id":2.50}]}"#);
-    }
-
-    #[test]
-    fn aliases_are_listed_with_their_declared_paths() {
-        let found = tree().other_names(r#"{"Items":[{"id":1,"ID":3},{"Id":2}]}"#);
-        let pairs: Vec<_> = found.iter().map(|name| (name.written.as_str(), name.declared.as_str())).collect();
-        assert_eq!(pairs, [("Items", "items"), ("Items.Id", "items.id")]);
-    }
-
-    #[test]
-    fn dotted_key_is_listed_only_if_it_has_the_only_value() {
-        let forms = |json| tree().other_names(json).iter().map(|name| name.form).collect::<Vec<_>>();
-        assert_eq!(forms(r#"{"items":"a","Items.id":1,"items.other":2}"#), [NameForm::Dotted]);
-        assert_eq!(forms(r#"{"items":{"id":1},"items.id":1}"#), []);
-        assert_eq!(forms(r#"{"items.id":null}"#), []);
     }
 
     #[test]

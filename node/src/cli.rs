@@ -66,7 +66,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use featuregrid_base::remark;
-use featuregrid_base::secrets::contains_pem;
+use featuregrid_base::secrets::{contains_pem, without_private_keys};
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::time::Span;
 use featuregrid_server::config::ADDRESS;
@@ -328,14 +328,6 @@ pub fn main() -> ExitCode {
             remark!("{}", without_private_keys(&format!("{error:#}")));
             errors::exit_code(&error, has_detailed_exit_code)
         }
-    }
-}
-
-/// Hides PEM text from its first private key on. A key that is given in place of a path would be quoted as that path.
-fn without_private_keys(message: &str) -> String {
-    match message.split_once("PRIVATE KEY-----") {
-        Some((start, _)) => format!("{start}PRIVATE KEY...: this is the content of a file; write the file's path"),
-        None => message.to_owned(),
     }
 }
 

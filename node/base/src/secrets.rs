@@ -25,6 +25,15 @@ pub fn contains_pem(text: &str) -> bool {
     text.contains("-----BEGIN")
 }
 
+/// Hides PEM text from its first private key on. A key that is given in place of a path would be quoted as that path.
+#[must_use]
+pub fn without_private_keys(message: &str) -> String {
+    match message.split_once("PRIVATE KEY-----") {
+        Some((start, _)) => format!("{start}PRIVATE KEY...: this is the content of a file; write the file's path"),
+        None => message.to_owned(),
+    }
+}
+
 /// Whether a colon outside an IPv6 address is followed by anything but a port or a slash.
 fn has_stray_colon(text: &str) -> bool {
     if text.parse::<std::net::Ipv6Addr>().is_ok() {

@@ -27,6 +27,7 @@ mod erasure;
 mod files;
 mod linker;
 mod ports;
+mod reader_warnings;
 mod rejected_rows;
 mod spool;
 mod staging;

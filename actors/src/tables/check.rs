@@ -17,6 +17,7 @@ use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ports::{FileShape, LoadError, RecordSort};
+use super::reader_warnings::reader_warnings;
 use super::spool::{KeyVisitor, RowEffect, SpooledRecord, sort_by_key};
 use super::survey::{FileSurvey, SurveyedFile};
 use super::table_of;
@@ -86,8 +87,7 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
 fn file_warnings(source: &SourcePlan, files: &[SurveyedFile], tie_breaker: &TieBreaker) -> Vec<String> {
     // Each of these warnings names only one file, and the reversed order makes that the last affected one.
     let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
-    // A *spilled* cell lies beyond the last named column of a CSV row. There are no warnings of earlier loads.
-    warnings.extend(verdict::spill_warnings("", files, &[]));
+    warnings.extend(reader_warnings("", files, /* earlier */ &[]));
 
     // `by_order` has the pairs of files whose tie only their order has resolved.
     let tied_files = tie_breaker.by_order.iter().take(super::files::TIE_WARNINGS_MAX);

@@ -19,6 +19,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ports::{LoadError, LoaderPorts};
+use super::reader_warnings::reader_warnings;
 use super::survey::{FileSurvey, SurveyedFile};
 use super::ties::{self, TieBreaker};
 use super::verdict::{self, FileAcceptance, FileJudge};
@@ -293,11 +294,11 @@ fn file_warnings(ledger: &TableLedger, source: &SourcePlan, files: &[SurveyedFil
         let file = path_below(origin, name);
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
-    let mut csv_warnings = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
-    csv_warnings.extend(verdict::spill_warnings(origin, files, &ledger.warnings));
+    let mut doubts = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
+    doubts.extend(reader_warnings(origin, files, &ledger.warnings));
     let tied = loaded.filter_map(|(winner, entry)| {
         let loser = names.get(&entry.ties_with?)?;
         Some(ties::warning(source, origin, winner, loser))
     });
-    empty.into_iter().chain(rejections).chain(csv_warnings).chain(tied.take(TIE_WARNINGS_MAX)).collect()
+    empty.into_iter().chain(rejections).chain(doubts).chain(tied.take(TIE_WARNINGS_MAX)).collect()
 }

@@ -67,7 +67,9 @@ impl SurveyedFile {
         // matters because the same content yields more rows if the file is written again after an erasure.
         let differs =
             |before: &LoadedFile| before.version.is_none() || before.facts.returned_rows != self.facts.returned_rows;
-        self.has_new_rows() || self.before.as_ref().is_some_and(differs)
+        // A spilled cell is not part of any row, but only a comparison records its warning.
+        let has_spilled_cell = self.shape.as_ref().is_some_and(|shape| shape.has_spilled_cell);
+        self.has_new_rows() || has_spilled_cell || self.before.as_ref().is_some_and(differs)
     }
 
     /// Whether the file was read completely and may be loaded.

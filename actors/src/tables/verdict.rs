@@ -186,18 +186,6 @@ pub(super) fn warnings<'f>(
     unterminated.into_iter().chain(unclear).collect()
 }
 
-/// The warnings for the last files that have a spilled cell (see `SPILLED_CELL`). The loader does not store this fact,
-/// so a file that was not read, and so has no `shape`, retains its warning from `earlier`.
-pub(super) fn spill_warnings(origin: &str, files: &[SurveyedFile], earlier: &[String]) -> Vec<String> {
-    const WARNINGS_MAX: usize = 3;
-    let warnings = files.iter().rev().filter_map(|file| {
-        let warning = format!("{}: {SPILLED_CELL}", path_below(origin, &file.name));
-        let applies = file.shape.as_ref().map_or_else(|| earlier.contains(&warning), |shape| shape.has_spilled_cell);
-        applies.then_some(warning)
-    });
-    warnings.take(WARNINGS_MAX).collect()
-}
-
 /// The first refusal, or else the first reason to wait.
 pub(super) fn outcome(files: &[SurveyedFile]) -> Result<(), LoadError> {
     let mut obstacles = files.iter().filter_map(|file| file.obstacle.as_ref());

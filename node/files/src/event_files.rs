@@ -21,7 +21,6 @@ mod log_record;
 mod member_warnings;
 mod nested;
 mod row_payload;
-mod shapes;
 mod source_files;
 mod staged_records;
 mod tabular;

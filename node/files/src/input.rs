@@ -20,6 +20,7 @@ pub mod name_tree;
 pub mod names;
 mod notation;
 mod parquet;
+pub(crate) mod shapes;
 mod stream;
 mod text_signs;
 

@@ -13,7 +13,7 @@ use anyhow::{Context as _, bail};
 use featuregrid_actors::decode::RecordHeaders;
 use featuregrid_actors::tables::FileShape;
 use featuregrid_files::input::cell::{TableCell, json_object};
-use featuregrid_files::input::name_tree::NameTree;
+use featuregrid_files::input::name_tree::{NameTree, UnreadNames};
 use featuregrid_files::input::{
     self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ParquetTypes, RowLocation,
     TableBatch, TableNotation, members, names,
@@ -86,18 +86,28 @@ impl<'a> RowConverter<'a> {
             FileRows::Json(_) | FileRows::Parquet(_) => Rc::default(),
         };
 
+        let mut unread_names = UnreadNames::new(&self.nested);
+        let mut note_and_take = |number: usize, record: TableRecord| {
+            unread_names.note_row(record.payload.as_deref().unwrap_or_default());
+            take(number, record)
+        };
+
         let shape = match rows {
-            FileRows::Json(rows) => self.read_json(rows, take),
+            FileRows::Json(rows) => self.read_json(rows, &mut note_and_take),
             FileRows::Csv(mut table) => {
                 let names = self.folded(table.names.iter()).with_context(path)?;
                 let kinds = names.iter().enumerate().filter_map(|(at, name)| Some((at, self.kind(name)?)));
                 // Have the reader convert locale-specific numbers and dates in these columns.
                 table.rewrite(kinds, &self.notation(flags));
-                self.read_batches(&names, table, take)
+                self.read_batches(&names, table, &mut note_and_take)
             }
             FileRows::Parquet(table) => {
                 let names = self.folded(table.schema().fields().iter().map(|field| field.name())).with_context(path)?;
-                self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)
+                self.read_batches(
+                    &names,
+                    table.batches(&self.file.path, (0..names.len()).collect())?,
+                    &mut note_and_take,
+                )
             }
         };
 
@@ -109,6 +119,7 @@ impl<'a> RowConverter<'a> {
             has_line_end: signs.has_line_end.get(),
             has_unclear_backslashes: signs.has_unclear_backslashes.get(),
             has_spilled_cell: signs.has_spilled_cell.get(),
+            unread_names: unread_names.into_warnings(),
             ..shape?
         })
     }

@@ -192,6 +192,29 @@ def test_table_refuses_a_row_whose_nested_field_has_a_flat_name(servers):
             assert 'declare the path as ["order.net"]' in message
 
 
+def test_table_warns_of_an_unread_nested_name_until_its_file_is_corrected(servers):
+    exact = '{"k":"a","order":{"net":1}}\n'
+    shadowed = {"k": "b", "order": {"net": None, "Net": 2}}
+    parquet = servers.path("rows.parquet")
+    pq.write_table(pa.Table.from_pylist([shadowed]), parquet)
+    old, new = (f"t/day={day(ago)}/a" for ago in (1, 0))
+    t = FileTable(servers, {old: exact}, BY_DAY, "max_missing: 100%", fields="v: { path: order.net, type: int }")
+
+    doubtful_files = [
+        exact + json.dumps(shadowed) + "\n",
+        exact + json.dumps({"k": "b", "order": '\n{"Net":2}'}) + "\n",
+        'k,order\nb,"{""Net"":2}"\n',
+        parquet.read_bytes(),
+    ]
+    for number, content in enumerate(doubtful_files):
+        loaded = t.sync(files={old: content})
+        after_another_file = t.sync(files={new: exact.replace("1", "1" * (number + 1))})
+        for message in (loaded, after_another_file, t.train(["b"]).stderr):
+            assert f"{old}: `order.Net` is not read as the path `order.net`" in str(message)
+        assert "is not read" not in str(t.sync(files={old: exact + '{"k":"b","order":{"Net":2}}\n'}))
+        assert t.served(["b"]) == [2]
+
+
 @pytest.mark.parametrize("unit", ["ms", "us"])
 def test_end_of_9999_west_of_greenwich_is_a_value_in_each_unit(servers, unit):
     expiry = pa.array([253_402_318_799], pa.timestamp("s", "UTC")).cast(pa.timestamp(unit, "UTC"))
@@ -215,6 +238,7 @@ def test_table_warns_of_a_spilled_cell_until_its_file_is_corrected(servers):
     for message in (t.sync(), t.sync(files={new: "k,v\nu1,6\n"}), t.train(["u2"]).stderr):
         assert f"{old}: a cell directly after the last named column" in str(message)
     assert "named column" not in str(t.sync(files={old: "k,v,\nu1,5\nu2,1250\n"}))
+    assert "named column" in str(t.sync(files={old: "k,v,\nu1,5\nu2,1250,000\n"}))
 
 
 @pytest.mark.parametrize("name", ["part-0", "renamed.csv"])

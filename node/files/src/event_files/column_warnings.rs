@@ -15,9 +15,9 @@ use featuregrid_protocol::plan::PathStep;
 use serde::de::IgnoredAny;
 
 use super::columns::{FieldColumn, candidates, holds_path, named_slots};
-use super::shapes::SeenShapes;
 use super::tabular_layout::TableLayout;
 use crate::input::cell::{TableCell, looks_like_json};
+use crate::input::shapes::SeenShapes;
 use crate::input::{TableBatch, names};
 
 /// A warning for each column that could hold a field which is read from another column.

@@ -11,9 +11,9 @@ use featuregrid_actors::decode::quote_non_finite;
 
 use super::added_members::{AddedMembers, DeclaredMember};
 use super::json::JsonMembers;
-use super::shapes::SeenShapes;
 use crate::input::members;
 use crate::input::name_tree::{NameForm, OtherName};
+use crate::input::shapes::SeenShapes;
 
 pub(super) struct MemberWarnings<'a> {
     added: &'a AddedMembers<'a>,

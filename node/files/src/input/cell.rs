@@ -247,6 +247,11 @@ pub(crate) fn looks_like_json(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '['])
 }
 
+/// The content of `json`, if that is a text with an object or a list.
+pub(super) fn json_in_text(json: &str) -> Option<String> {
+    serde_json::from_str::<String>(json).ok().filter(|text| looks_like_json(text))
+}
+
 /// Whether text is a number in JSON notation, which excludes codes such as `007` and `+49`.
 pub fn is_number(text: &str) -> bool {
     text.parse::<serde_json::Number>().is_ok()

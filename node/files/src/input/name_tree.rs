@@ -2,11 +2,13 @@
 //! undeclared member whose name is like a declared one. JSON that is held in a text is left as written.
 
 mod other_names;
+mod unread_names;
 
 use featuregrid_protocol::plan::{PathStep, RecordPart, SourcePlan};
 use serde_json::value::RawValue;
 
 pub(crate) use self::other_names::{NameForm, OtherName};
+pub use self::unread_names::UnreadNames;
 use super::cell::{TableCell, json_object};
 use super::{members, names};
 
@@ -83,7 +85,7 @@ impl NameTree {
     }
 
     fn complete_list(&self, json: &str) -> anyhow::Result<Option<String>> {
-        let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(json) else { return Ok(None) };
+        let Some(items) = list_items(json) else { return Ok(None) };
         let completed = items.iter().map(|item| self.complete(item.get())).collect::<anyhow::Result<Vec<_>>>()?;
         if completed.iter().all(Option::is_none) {
             return Ok(None);
@@ -112,6 +114,10 @@ impl NameTree {
         let all = unchanged.chain(changed.iter().map(|(name, value)| (*name, value.as_str())));
         Ok(Some(json_object(all.map(|(key, text)| (key, TableCell::Nested(text.into()))))))
     }
+}
+
+fn list_items(json: &str) -> Option<Vec<&RawValue>> {
+    serde_json::from_str(json).ok()
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! Finds the members of a JSON value that resemble a declared path without matching it exactly.
 
 use arrow_schema::DataType;
-use serde_json::value::RawValue;
 
-use super::NameTree;
-use crate::input::cell::looks_like_json;
+use super::{NameTree, list_items};
+use crate::input::cell::json_in_text;
 use crate::input::{members, names};
 
 /// A member that resembles a declared path. Both paths are written with dots, and without list indexes.
@@ -144,15 +143,6 @@ impl NameTree {
             _ => true,
         }
     }
-}
-
-fn list_items(json: &str) -> Option<Vec<&RawValue>> {
-    serde_json::from_str(json).ok()
-}
-
-/// The content of `json`, if that is a text with an object or a list.
-fn json_in_text(json: &str) -> Option<String> {
-    serde_json::from_str::<String>(json).ok().filter(|text| looks_like_json(text))
 }
 
 /// Whether `json`, or an item of it, has a value other than null at `path`, in any spelling.

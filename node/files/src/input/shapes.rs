@@ -3,13 +3,15 @@
 
 use std::collections::HashSet;
 
-use crate::input::cell::looks_like_json;
+use serde::de::IgnoredAny;
+
+use super::cell::json_in_text;
 
 /// The limit for the remembered shapes. If keys are data, such as product ids, each row has a shape of its own.
 const SHAPE_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct SeenShapes {
+pub(crate) struct SeenShapes {
     shapes: HashSet<Vec<u8>>,
     bytes: usize,
     /// The shape of the last row that was looked up.
@@ -17,13 +19,13 @@ pub(super) struct SeenShapes {
 }
 
 impl SeenShapes {
-    pub(super) fn has_shape_of(&mut self, json: &str) -> bool {
+    pub(crate) fn has_shape_of(&mut self, json: &str) -> bool {
         self.last.clear();
         write_shape(json.as_bytes(), &mut self.last);
         self.shapes.contains(&self.last)
     }
 
-    pub(super) fn remember_last(&mut self) {
+    pub(crate) fn remember_last(&mut self) {
         if self.bytes >= SHAPE_BYTES_MAX {
             self.shapes.clear();
             self.bytes = 0;
@@ -41,7 +43,8 @@ fn write_shape(mut json: &[u8], shape: &mut Vec<u8>) {
                 let (text, after) = json.split_at(quoted_length(json));
                 if after.trim_ascii_start().starts_with(b":") {
                     shape.extend_from_slice(text);
-                } else if text.get(1).is_some_and(|first| b"{[ ".contains(first)) {
+                } else if text.get(1).is_some_and(|first| b"{[ \\".contains(first)) {
+                    // A backslash may begin an escaped line break before the first bracket.
                     write_shape_of_text(text, shape);
                 }
                 after
@@ -55,9 +58,12 @@ fn write_shape(mut json: &[u8], shape: &mut Vec<u8>) {
     }
 }
 
-/// Appends the shape of the JSON that the string `quoted` holds, if any.
+/// Appends the shape of the JSON that the string `quoted` holds, if any. Invalid JSON causes no warning, so it must
+/// not share a shape with valid JSON.
 fn write_shape_of_text(quoted: &[u8], shape: &mut Vec<u8>) {
-    if let Some(text) = serde_json::from_slice::<String>(quoted).ok().filter(|text| looks_like_json(text)) {
+    if let Some(text) = str::from_utf8(quoted).ok().and_then(json_in_text)
+        && serde_json::from_str::<IgnoredAny>(&text).is_ok()
+    {
         shape.push(b't');
         write_shape(text.as_bytes(), shape);
     }
@@ -103,6 +109,16 @@ mod tests {
     fn json_in_a_text_is_part_of_a_shape() {
         assert!(is_same_shape(r#"{"a":"{\"b\":1}"}"#, r#"{"a":"{\"b\":2}"}"#));
         assert!(!is_same_shape(r#"{"a":"{\"b\":1}"}"#, r#"{"a":"{\"B\":1}"}"#));
+    }
+
+    #[test]
+    fn json_in_a_text_may_begin_with_a_line_break() {
+        assert!(!is_same_shape(r#"{"a":"\n\t{\"b\":1}"}"#, r#"{"a":"\n\t{\"B\":1}"}"#));
+    }
+
+    #[test]
+    fn invalid_json_in_a_text_does_not_hide_valid_json() {
+        assert!(!is_same_shape(r#"{"a":"{\"B\":}"}"#, r#"{"a":"{\"B\":1}"}"#));
     }
 
     #[test]

@@ -87,7 +87,7 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
 fn file_warnings(source: &SourcePlan, files: &[SurveyedFile], tie_breaker: &TieBreaker) -> Vec<String> {
     // Each of these warnings names only one file, and the reversed order makes that the last affected one.
     let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
-    warnings.extend(reader_warnings("", files, /* earlier */ &[]));
+    warnings.extend(reader_warnings(&source.name, "", files, /* earlier */ &[]));
 
     // `by_order` has the pairs of files whose tie only their order has resolved.
     let tied_files = tie_breaker.by_order.iter().take(super::files::TIE_WARNINGS_MAX);

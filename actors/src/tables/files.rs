@@ -19,7 +19,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ports::{LoadError, LoaderPorts};
-use super::reader_warnings::reader_warnings;
+use super::reader_warnings::{has_other_warnings, reader_warnings};
 use super::survey::{FileSurvey, SurveyedFile};
 use super::ties::{self, TieBreaker};
 use super::verdict::{self, FileAcceptance, FileJudge};
@@ -163,6 +163,9 @@ impl TableLoader {
             }
         }
 
+        for file in &mut survey.files {
+            file.has_other_warnings = has_other_warnings(origin, file, &self.head.cursor.ledger.warnings);
+        }
         FileJudge { source, origin, acceptance: self.file_acceptance(mode) }.judge(&mut survey.files);
         Ok(survey)
     }
@@ -295,7 +298,7 @@ fn file_warnings(ledger: &TableLedger, source: &SourcePlan, files: &[SurveyedFil
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
     let mut doubts = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
-    doubts.extend(reader_warnings(origin, files, &ledger.warnings));
+    doubts.extend(reader_warnings(&source.name, origin, files, &ledger.warnings));
     let tied = loaded.filter_map(|(winner, entry)| {
         let loser = names.get(&entry.ties_with?)?;
         Some(ties::warning(source, origin, winner, loser))

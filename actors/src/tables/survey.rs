@@ -39,6 +39,8 @@ pub(super) struct SurveyedFile {
     pub(super) facts: FileFacts,
     /// Set if the file was read to its end.
     pub(super) shape: Option<FileShape>,
+    /// Whether reading the file has changed its warnings. Its rows may be the same, as after a stray cell was removed.
+    pub(super) has_other_warnings: bool,
     /// The reason for the first rejected row.
     pub(super) first_problem: Option<InputQuotation>,
     /// If the timestamp of the first row looks like a number in another unit, the field definition that would read it.
@@ -61,15 +63,13 @@ impl SurveyedFile {
         self.before.as_ref().is_none_or(|before| before.facts.content != self.facts.content)
     }
 
-    /// Whether the table may differ from the file.
+    /// Whether the table or its warnings may differ from the file.
     pub(super) fn is_changed(&self) -> bool {
         // The loader clears the recorded version of a file that must be compared again. The count of returned rows
         // matters because the same content yields more rows if the file is written again after an erasure.
         let differs =
             |before: &LoadedFile| before.version.is_none() || before.facts.returned_rows != self.facts.returned_rows;
-        // A spilled cell is not part of any row, but only a comparison records its warning.
-        let has_spilled_cell = self.shape.as_ref().is_some_and(|shape| shape.has_spilled_cell);
-        self.has_new_rows() || has_spilled_cell || self.before.as_ref().is_some_and(differs)
+        self.has_new_rows() || self.has_other_warnings || self.before.as_ref().is_some_and(differs)
     }
 
     /// Whether the file was read completely and may be loaded.

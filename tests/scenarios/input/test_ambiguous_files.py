@@ -204,6 +204,8 @@ def test_table_warns_of_an_unread_nested_name_until_its_file_is_corrected(server
         exact + json.dumps(shadowed) + "\n",
         exact + json.dumps({"k": "b", "order": '\n{"Net":2}'}) + "\n",
         'k,order\nb,"{""Net"":2}"\n',
+        exact + '{"k":"b","order":{"net":1,"Net":1}}\n{"k":"b","order":{"net":"","Net":2}}\n',
+        exact + json.dumps({"k": "b", "order": json.dumps('{"Net":2}')}) + "\n",
         parquet.read_bytes(),
     ]
     for number, content in enumerate(doubtful_files):
@@ -239,6 +241,7 @@ def test_table_warns_of_a_spilled_cell_until_its_file_is_corrected(servers):
         assert f"{old}: a cell directly after the last named column" in str(message)
     assert "named column" not in str(t.sync(files={old: "k,v,\nu1,5\nu2,1250\n"}))
     assert "named column" in str(t.sync(files={old: "k,v,\nu1,5\nu2,1250,000\n"}))
+    assert "named column" not in str(t.sync(files={old: "k,v,\nu1,5\nu2,1250,\n"}))
 
 
 @pytest.mark.parametrize("name", ["part-0", "renamed.csv"])

@@ -247,9 +247,19 @@ pub(crate) fn looks_like_json(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '['])
 }
 
-/// The content of `json`, if that is a text with an object or a list.
+/// The content of `json`, if that is a text with an object or a list. The content may be quoted several times.
 pub(super) fn json_in_text(json: &str) -> Option<String> {
-    serde_json::from_str::<String>(json).ok().filter(|text| looks_like_json(text))
+    let text: String = serde_json::from_str(json).ok()?;
+    if looks_like_json(&text) { Some(text) } else { json_in_text(&text) }
+}
+
+/// Whether the JSON value `json` is null, or a text that exports commonly write in place of null.
+pub(super) fn resembles_null(json: &[u8]) -> bool {
+    const NULL_TEXTS: [&[u8]; 8] = [b"", b"nan", b"null", b"none", b"na", b"n/a", b"-", br"\\n"];
+    match json {
+        [b'"', text @ .., b'"'] => NULL_TEXTS.iter().any(|null| text.trim_ascii().eq_ignore_ascii_case(null)),
+        _ => json == b"null",
+    }
 }
 
 /// Whether text is a number in JSON notation, which excludes codes such as `007` and `+49`.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use serde::de::IgnoredAny;
 
-use super::cell::json_in_text;
+use super::cell::{json_in_text, resembles_null};
 
 /// The limit for the remembered shapes. If keys are data, such as product ids, each row has a shape of its own.
 const SHAPE_BYTES_MAX: usize = 1 << 20;
@@ -35,7 +35,7 @@ impl SeenShapes {
     }
 }
 
-/// Appends the keys and brackets of `json`, and an `n` for each null.
+/// Appends the keys and brackets of `json`, an `n` for each null, and an `e` for each text that resembles null.
 fn write_shape(mut json: &[u8], shape: &mut Vec<u8>) {
     while let [byte, rest @ ..] = json {
         json = match byte {
@@ -43,8 +43,10 @@ fn write_shape(mut json: &[u8], shape: &mut Vec<u8>) {
                 let (text, after) = json.split_at(quoted_length(json));
                 if after.trim_ascii_start().starts_with(b":") {
                     shape.extend_from_slice(text);
+                } else if resembles_null(text) {
+                    shape.push(b'e');
                 } else if text.get(1).is_some_and(|first| b"{[ \\".contains(first)) {
-                    // A backslash may begin an escaped line break before the first bracket.
+                    // A backslash may begin an escaped line break or quote before the first bracket.
                     write_shape_of_text(text, shape);
                 }
                 after

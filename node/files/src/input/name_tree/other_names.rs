@@ -3,7 +3,7 @@
 use arrow_schema::DataType;
 
 use super::{NameTree, list_items};
-use crate::input::cell::json_in_text;
+use crate::input::cell::{json_in_text, resembles_null};
 use crate::input::{members, names};
 
 /// A member that resembles a declared path. Both paths are written with dots, and without list indexes.
@@ -89,7 +89,7 @@ impl NameTree {
 
         for (key, value) in undeclared().filter(|(key, _)| key.contains('.')) {
             if let Some(steps) = self.declared_steps(key)
-                && value.get() != "null"
+                && has_value(value.get(), &[])
                 && !has_value(json, &steps)
             {
                 found.push(OtherName { form: NameForm::Dotted, written: key.clone(), declared: steps.join(".") });
@@ -147,7 +147,7 @@ impl NameTree {
 
 /// Whether `json`, or an item of it, has a value other than null at `path`, in any spelling.
 fn has_value(json: &str, path: &[&str]) -> bool {
-    let [step, rest @ ..] = path else { return json != "null" };
+    let [step, rest @ ..] = path else { return !resembles_null(json.as_bytes()) };
     if let Some(text) = json_in_text(json) {
         return has_value(&text, path);
     }
@@ -195,7 +195,15 @@ mod tests {
     }
 
     #[test]
+    fn text_in_place_of_null_is_not_a_value() {
+        assert_eq!(forms(r#"{"items":{"id":"","ID":1}}"#), [NameForm::Shadowed]);
+        assert_eq!(forms(r#"{"items":{"id":"NaN"},"items.id":1}"#), [NameForm::Dotted]);
+        assert_eq!(forms(r#"{"items":{"id":"","ID":""}}"#), []);
+    }
+
+    #[test]
     fn alias_in_a_text_is_unread() {
+        assert_eq!(forms(r#"{"items":"\"{\\\"ID\\\":1}\""}"#), [NameForm::AliasInText]);
         assert_eq!(forms(r#"{"items":"{\"ID\":1}"}"#), [NameForm::AliasInText]);
         assert_eq!(forms(r#"{"items":"{\"id\":1}"}"#), []);
     }

@@ -8,12 +8,13 @@
 //! A loader normally continues from its position. Without one, it makes a *comparison*: it reads the whole source, and
 //! appends what differs from the table. A load is *staged* if a backfill makes it under definitions not yet served.
 //!
-//! - Topics: `topic` follows a topic, and `version_clock` assigns times to its records.
+//! - Topics: `topic` follows a topic, and `version_clock` assigns times to its records. `topic_comparison` reads
+//!   a whole topic, and `topic_changes` decides how far to trust one that was replaced or has grown.
 //! - Files: `files` loads them, `survey` reads them, `verdict` refuses bad ones, and `ties` chooses among duplicate
 //!   rows. [`SourceCheck`] applies the same rules to the files of a training set.
 //! - Differences between source and table: `compare` for an undated table, and `dated` for a dated one.
 //! - Output: `writer` appends segments. `staging` loads a table under definitions that are not served yet.
-//! - Sources with `row_key`: `time_order` merges the partitions, and `linker` finds the version that each record
+//! - Order: `time_order` merges the partitions. With `row_key`, `linker` finds the version that each record
 //!   replaces. [`CurrentRows`] does the latter for files.
 //! - Erasure: `erasure` prepares the log. Afterwards, `survey` and `topic_decoder` skip the records of erased keys.
 //! - The embedded log: `topic_eraser` removes erased records, and `topic_compactor` replaced ones. `rejected_rows`
@@ -35,7 +36,9 @@ mod survey;
 mod ties;
 mod time_order;
 mod topic;
+mod topic_changes;
 mod topic_compactor;
+mod topic_comparison;
 mod topic_decoder;
 mod topic_eraser;
 mod trial;
@@ -49,7 +52,7 @@ use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
-use featuregrid_protocol::table_log::{SegmentHead, SourcePosition};
+use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TopicLedger};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -129,8 +132,10 @@ impl TableLoader {
         let has_same_rules = cursor.rules == rules;
         cursor.rules = rules;
         let can_continue = staging::continues(&cursor.ledger, &plan, staging);
-        let followed =
+        let mut followed =
             if has_same_rules && can_continue { SourcePosition::Unknown } else { std::mem::take(&mut cursor.position) };
+
+        cursor.ledger.topic.may_lack_read_rows |= source.files().is_none() && !(has_same_rules && can_continue);
 
         // `expired_until` records that a dated table has skipped expired rows. The files of those rows may be gone, so
         // a comparison cannot restore them. The record therefore stays for as long as the table is dated.
@@ -143,6 +148,14 @@ impl TableLoader {
             // A source with `row_key`, whose rows are in a hidden row view, is being added. The log lacks the versions
             // from the time in which the source was not declared, so this counts as a first load.
             cursor.first_load = None;
+        }
+        let was_never_served = staging.is_some_and(|staging| !staging.is_served) && !source.past.was_removed;
+        if begins_staged_load && was_never_served && source.level >= FormatLevel::TOPIC_LEDGERS {
+            // Any earlier load belongs to a cancelled change, so its records are never used.
+            cursor.first_load = None;
+            cursor.has_deletion = false;
+            cursor.ledger.topic = TopicLedger::default();
+            followed = SourcePosition::Unknown;
         }
         // Close the ledger's previous staged load, if any, and record the new one.
         staging::enter(&mut cursor.ledger, &plan, staging);
@@ -179,6 +192,10 @@ impl TableLoader {
     /// Whether the table log may use the features of format level 4: ledgers, file names, withdrawals and staged loads.
     fn has_ledger(&self) -> bool {
         self.source_plan().level >= FormatLevel::TABLE_LEDGERS
+    }
+
+    fn has_topic_ledger(&self) -> bool {
+        self.source_plan().level >= FormatLevel::TOPIC_LEDGERS
     }
 
     /// Whether a backfill waits for this load: it is staged, and has not reached the end of the source yet.

@@ -16,6 +16,7 @@
 //! the lateness check (`admit`).
 
 mod ledger;
+mod topic_ledger;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 pub use self::ledger::{
     FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, PreparedErasure, StagedLoad, TableLedger, TimeRange,
 };
+pub use self::topic_ledger::{AwaitedSnapshot, KnownVersions, OrphanedRecords, TopicLedger};
 pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};
 use crate::derived::{DerivedCursor, RecordPlace};
@@ -135,6 +137,25 @@ impl StoredRecord for HeadWithLedger {
     const NAME: &'static str = SealedHead::NAME;
 }
 
+#[derive(Serialize, Deserialize)]
+struct HeadWithTopic(HeadWithLedger, TopicLedger);
+
+impl StoredRecord for HeadWithTopic {
+    const KIND: u16 = 90;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = SealedHead::NAME;
+}
+
+impl LoaderCursor {
+    /// For a table that is loaded from a topic; `None` until its first load has ended.
+    #[must_use]
+    pub fn known_versions(&self) -> Option<KnownVersions> {
+        let first_load = self.first_load?.time;
+        let topic = &self.ledger.topic;
+        Some(KnownVersions { from: topic.versions_from.unwrap_or(first_load), first_load, gap: topic.unfollowed })
+    }
+}
+
 impl TableRecord {
     pub fn add_header(&mut self, name: impl Into<String>, value: impl Into<Vec<u8>>) {
         self.headers.push((name.into(), Some(value.into())));
@@ -184,9 +205,13 @@ fn take_bytes(input: &mut ByteReader<'_>) -> Result<Option<Vec<u8>>, CorruptStat
 
 fn take_head(input: &mut ByteReader<'_>) -> Result<SealedHead, CodecError> {
     let bytes = take_bytes(input).ok().flatten().ok_or(CodecError::Foreign(SealedHead::NAME))?;
-    match codec::decode(&bytes) {
-        Ok(HeadWithLedger(mut sealed, ledger)) => {
-            sealed.0.cursor.ledger = ledger;
+    let with_ledgers = match codec::decode(&bytes) {
+        Err(CodecError::Kind { .. }) => codec::decode(&bytes).map(|head| HeadWithTopic(head, TopicLedger::default())),
+        newest_form => newest_form,
+    };
+    match with_ledgers {
+        Ok(HeadWithTopic(HeadWithLedger(mut sealed, ledger), topic)) => {
+            sealed.0.cursor.ledger = TableLedger { topic, ..ledger };
             Ok(sealed)
         }
         // A segment from before format level 4 has no ledger.
@@ -234,9 +259,13 @@ impl TableSegment {
         let records = zstd::bulk::compress(&records, 1).map_err(|_| CodecError::Body(SealedHead::NAME))?;
 
         let sealed = SealedHead(self.head.clone(), crc32c::crc32c(&records));
-        let head = match level >= FormatLevel::TABLE_LEDGERS {
-            true => codec::encode(&HeadWithLedger(sealed, self.head.cursor.ledger.clone()))?,
-            false => codec::encode(&sealed)?,
+        let ledger = &self.head.cursor.ledger;
+        let head = if level >= FormatLevel::TOPIC_LEDGERS && ledger.topic != TopicLedger::default() {
+            codec::encode(&HeadWithTopic(HeadWithLedger(sealed, ledger.clone()), ledger.topic.clone()))?
+        } else if level >= FormatLevel::TABLE_LEDGERS {
+            codec::encode(&HeadWithLedger(sealed, ledger.clone()))?
+        } else {
+            codec::encode(&sealed)?
         };
 
         let mut out = Vec::new();
@@ -341,6 +370,14 @@ mod tests {
         segment.head.cursor.ledger = TableLedger::default();
         assert_eq!(TableSegment::decode(&bytes).unwrap(), segment);
         assert!(SegmentHead::exceeds(&bytes[..20]) && !SegmentHead::exceeds(&bytes));
+    }
+
+    #[test]
+    fn topic_ledger_is_stored_only_at_level_five() {
+        let mut with_topic = segment();
+        with_topic.head.cursor.ledger.topic.id = Some(TopicId([7; 16]));
+        assert_eq!(with_topic.encode(FormatLevel::FOUR), segment().encode(FormatLevel::FOUR));
+        assert_eq!(TableSegment::decode(&with_topic.encode(FormatLevel::FIVE).unwrap()).unwrap(), with_topic);
     }
 
     #[test]

@@ -19,19 +19,20 @@
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::table_log::{LoadReport, SourcePosition, TableRecord};
+use featuregrid_protocol::table_log::{LoadReport, OrphanedRecords, SourcePosition, TableRecord};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::ByteReader;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
 use super::spool::{KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
 use super::ties::TieBreaker;
+use super::topic_changes::OrphanRule;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader};
 use crate::decode::RecordHeaders;
@@ -43,7 +44,28 @@ const DELETIONS: u64 = 1;
 const MISSING: u64 = 2;
 
 /// The time to which a row without a timestamp is dated back.
-const EPOCH: &str = "1970-01-01T00:00:00Z";
+const EPOCH: Timestamp = Timestamp(0);
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct ComparisonRules {
+    /// Whether a row is deleted if the source has only rejected records for it.
+    pub(super) prunes: bool,
+    pub(super) versions: CopiedVersions,
+    pub(super) orphans: OrphanRule,
+}
+
+/// Which of a key's versions are appended (`docs/internals/protocols.md`, section T, rule R12).
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum CopiedVersions {
+    /// The last version, if it differs from the table.
+    #[default]
+    Last,
+    /// Every version and deletion, dated by its record.
+    All,
+    /// Like `All`, and the last version again at the time of the load. An interrupted first load may have written a
+    /// version with a later timestamp, which compaction has removed since.
+    AllAndPresent,
+}
 
 /// The differences between a source and its table.
 pub(super) struct SourceComparison<S> {
@@ -60,6 +82,9 @@ pub(super) struct SourceComparison<S> {
     stale_rows: u64,
     /// The time from which the changes are valid, if it differs from the load time.
     pub(super) since: Option<Timestamp>,
+    /// The time of the newest change, if every change is dated by its record.
+    newest_version: Option<Timestamp>,
+    pub(super) orphans: OrphanedRecords,
 }
 
 /// The source records of one key that can determine its row.
@@ -69,6 +94,8 @@ struct KeyRecords {
     usable: Vec<SpooledRecord>,
     /// The last rejected record, unless a usable record follows it.
     rejected: Option<SpooledRecord>,
+    /// By partition, the time of the last version that was copied.
+    version_times: BTreeMap<u32, Timestamp>,
 }
 
 /// Walks through source and table in order of key hashes.
@@ -85,22 +112,25 @@ struct Merge<'a, P: LoaderPorts> {
     is_erased: &'a dyn Fn(&[u8]) -> bool,
     /// Whether new rows are dated back, which a first load does so that they also answer reads of the past.
     dates_back: bool,
-    /// Whether a row is deleted if the source has only rejected records for it.
-    prunes: bool,
+    rules: ComparisonRules,
     found: SourceComparison<P::Sort>,
 }
 
 impl TableLoader {
-    /// Finds the differences. `source` must be sorted by key, and `ties` is set for files. With `prunes`, a row is
-    /// deleted if the source has only rejected records for it.
+    /// Whether the next comparison dates its new rows back. After a deletion, a key that is absent from the table may
+    /// have had a row before, so it must not be dated back.
+    pub(super) fn dates_back(&self) -> bool {
+        self.head.cursor.first_load.is_none() && !self.head.cursor.has_deletion
+    }
+
+    /// Finds the differences. `source` must be sorted by key, and `ties` is set for files.
     pub(super) fn compare<P: LoaderPorts>(
         &self,
         ports: &P,
         source: P::Sort,
         ties: Option<&mut TieBreaker>,
-        prunes: bool,
+        rules: ComparisonRules,
     ) -> Result<SourceComparison<P::Sort>, LoadError> {
-        let cursor = &self.head.cursor;
         let report = LoadReport { time: ports.now(), ..LoadReport::default() };
         let is_erased = self.just_erased();
         let mut merge = Merge {
@@ -111,10 +141,18 @@ impl TableLoader {
             ranges: if self.head.end == 0 { VecDeque::new() } else { RangeId::split_evenly(self.ranges).into() },
             stored: VecDeque::new(),
             is_erased: &is_erased,
-            // After a deletion, a key that is absent from the table may have had a row before, so it is not dated back.
-            dates_back: cursor.first_load.is_none() && !cursor.has_deletion,
-            prunes,
-            found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, stale_rows: 0, since: None },
+            dates_back: self.dates_back(),
+            rules,
+            found: SourceComparison {
+                changes: ports.sort()?,
+                report,
+                rows: 0,
+                missing: 0,
+                stale_rows: 0,
+                since: None,
+                newest_version: None,
+                orphans: OrphanedRecords::default(),
+            },
         };
 
         merge.visit(source)?;
@@ -127,7 +165,9 @@ impl TableLoader {
     pub(super) fn write_comparison<'a, P: LoaderPorts>(
         &'a mut self,
         ports: &'a P,
-        SourceComparison { changes, report, rows, missing, stale_rows, since }: SourceComparison<P::Sort>,
+        SourceComparison { changes, report, rows, missing, stale_rows, since, newest_version, .. }: SourceComparison<
+            P::Sort,
+        >,
         mode: LoadMode,
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
@@ -140,7 +180,7 @@ impl TableLoader {
         // If the load is interrupted between segments, the next one must compare again.
         writer.cursor.position = SourcePosition::Unknown;
         // Later loads continue from the time of the newest row version. `None` stands for the time of this load.
-        writer.cursor.ledger.versions.newest = since;
+        writer.cursor.ledger.versions.newest = since.or(newest_version.filter(|_| missing == 0));
 
         changes.finish(|order, item| {
             if order == MISSING && missing == 0 {
@@ -190,7 +230,11 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
     }
 
     /// Compares a key with its stored row, after the key's last source record.
-    fn end(&mut self, key: &[u8], KeyRecords { usable, rejected }: KeyRecords) -> Result<(), LoadError> {
+    fn end(
+        &mut self,
+        key: &[u8],
+        KeyRecords { mut usable, rejected, mut version_times }: KeyRecords,
+    ) -> Result<(), LoadError> {
         if key.is_empty() {
             return Ok(());
         }
@@ -205,14 +249,24 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         }
 
         // The newest usable record determines the row.
-        match usable.into_iter().max_by_key(|row| (row.time, row.origin)) {
+        usable.sort_by_key(|row| (row.time, row.origin));
+        match usable.pop() {
+            Some(newest) if self.rules.versions != CopiedVersions::Last => {
+                for older in usable {
+                    self.copy_version(older, &mut version_times)?;
+                }
+                self.copy_last_version(newest, &version_times)?;
+            }
+            Some(newest) if newest.was_read && stored_checksum.is_none() && newest.effect != RowEffect::Delete => {
+                self.handle_orphan(newest)?;
+            }
             Some(newest) if newest.effect == RowEffect::Void => self.reject(&newest.record)?,
             // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
             Some(newest) if newest.effect.checksum() == stored_checksum => {}
             Some(newest) if newest.effect == RowEffect::Delete => self.delete(&newest.record)?,
             Some(newest) => self.put(newest, stored_checksum.is_none())?,
             // The source has only rejected records for the key, so a stored row is either pruned or stale.
-            None if stored_checksum.is_some() && self.prunes => self.delete(&deletion(key))?,
+            None if stored_checksum.is_some() && self.rules.prunes => self.delete(&deletion(key))?,
             None => self.found.stale_rows += u64::from(stored_checksum.is_some()),
         }
         if let Some(rejected) = rejected {
@@ -227,24 +281,70 @@ impl<P: LoaderPorts> Merge<'_, P> {
     fn add_topic_record(&mut self, known: &mut KeyRecords, next: SpooledRecord) -> Result<(), LoadError> {
         let old = known.usable.extract_if(.., |old| old.origin == next.origin).next();
         known.usable.push(next);
-        if let Some(old) = old
-            && enabled(Mutation::T8CopiesOldRecords)
-        {
-            self.push(RECORDS, &old.record)?;
+        match old {
+            Some(old) if self.rules.versions != CopiedVersions::Last => {
+                self.copy_version(old, &mut known.version_times)
+            }
+            Some(old) if enabled(Mutation::T8CopiesOldRecords) => self.push(RECORDS, &old.record),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
-    fn put(&mut self, SpooledRecord { time, mut record, .. }: SpooledRecord, is_new: bool) -> Result<(), LoadError> {
-        if self.dates_back && is_new {
-            let time = match time {
-                // No timestamp: `MIN` for the row of a file, and `MAX` for a topic record that lacks one.
-                Timestamp::MIN | Timestamp::MAX => EPOCH.to_owned(),
-                logged => logged.min(self.found.report.time).to_string(),
-            };
-            record.add_header(RecordHeaders::FIRST_TIMESTAMP, time);
+    /// Appends a replaced version. Within a partition, the times of a key's versions never decrease.
+    fn copy_version(&mut self, row: SpooledRecord, times: &mut BTreeMap<u32, Timestamp>) -> Result<(), LoadError> {
+        let time = times.entry(row.origin).or_insert(Timestamp::MIN);
+        *time = self.backdated(row.time).max(*time);
+        self.push_dated(row.record, *time)
+    }
+
+    /// Appends the version that determines the row, dated no earlier than any of the key's other versions.
+    fn copy_last_version(&mut self, row: SpooledRecord, times: &BTreeMap<u32, Timestamp>) -> Result<(), LoadError> {
+        let time = times.values().copied().fold(self.backdated(row.time), Timestamp::max);
+        self.found.report.changed += u64::from(row.effect != RowEffect::Delete);
+        if self.rules.versions == CopiedVersions::AllAndPresent {
+            self.push_dated(row.record.clone(), time)?;
+            return self.push(RECORDS, &row.record);
         }
+        self.found.newest_version = self.found.newest_version.max(Some(time));
+        self.push_dated(row.record, time)
+    }
+
+    fn handle_orphan(&mut self, row: SpooledRecord) -> Result<(), LoadError> {
+        match self.rules.orphans {
+            OrphanRule::Skip => {
+                self.found.orphans.skipped += 1;
+                return Ok(());
+            }
+            OrphanRule::LoadAndCount => self.found.orphans.loaded += 1,
+            OrphanRule::Load => {}
+        }
+        if row.effect == RowEffect::Void {
+            self.reject(&row.record)
+        } else {
+            self.put(row, /* is_new */ true)
+        }
+    }
+
+    fn put(&mut self, SpooledRecord { time, record, .. }: SpooledRecord, is_new: bool) -> Result<(), LoadError> {
         self.found.report.changed += 1;
+        if self.dates_back && is_new {
+            self.push_dated(record, self.backdated(time))
+        } else {
+            self.push(RECORDS, &record)
+        }
+    }
+
+    /// The time to which a first load dates a record with this timestamp.
+    fn backdated(&self, timestamp: Timestamp) -> Timestamp {
+        match timestamp {
+            // No timestamp: `MIN` for the row of a file, and `MAX` for a topic record that lacks one.
+            Timestamp::MIN | Timestamp::MAX => EPOCH,
+            logged => logged.min(self.found.report.time),
+        }
+    }
+
+    fn push_dated(&mut self, mut record: TableRecord, time: Timestamp) -> Result<(), LoadError> {
+        record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
         self.push(RECORDS, &record)
     }
 

@@ -113,7 +113,7 @@ impl TableLoader {
 
             // If the log has grown since the loader was held, a successor has written without knowledge of the erasure.
             if self.head.end > held.log_end {
-                self.require_comparison();
+                self.require_reload();
             }
         }
     }
@@ -123,8 +123,14 @@ impl TableLoader {
         let prepared = &mut self.head.cursor.ledger.prepared_erasures;
         if prepared.last().is_some_and(|last| mode != LoadMode::Periodic || now - last.began >= RESTORE_AFTER) {
             prepared.clear();
-            self.require_comparison();
+            self.require_reload();
         }
+    }
+
+    /// Makes the next load a comparison that also restores absent rows from records that were already read.
+    fn require_reload(&mut self) {
+        self.head.cursor.ledger.topic.may_lack_read_rows = true;
+        self.require_comparison();
     }
 
     /// Makes the next load a comparison, by resetting the position to its default, `Unknown`. A position in a topic is

@@ -18,6 +18,7 @@ use featuregrid_protocol::table_log::{LoadReport, LoadedFile, PathHash, SourcePo
 use featuregrid_protocol::time::{Span, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::compare::ComparisonRules;
 use super::ports::{LoadError, LoaderPorts};
 use super::reader_warnings::{has_other_warnings, reader_warnings};
 use super::survey::{FileSurvey, SurveyedFile};
@@ -210,8 +211,9 @@ impl TableLoader {
 
         let source = self.source_plan().clone();
         let mut ties = TieBreaker::new(&source);
-        let mut comparison =
-            self.compare(ports, rows, Some(&mut ties), mode == LoadMode::Prune || self.starts_over())?;
+        let rules =
+            ComparisonRules { prunes: mode == LoadMode::Prune || self.starts_over(), ..ComparisonRules::default() };
+        let mut comparison = self.compare(ports, rows, Some(&mut ties), rules)?;
         count_rows(&mut comparison.report, files.iter());
 
         let mut writer = self.write_comparison(ports, comparison, mode)?;

@@ -55,6 +55,13 @@ pub struct TopicState {
     pub has_retention: bool,
 }
 
+impl TopicState {
+    /// Whether each partition ends at or after its offset.
+    pub(super) fn reaches(&self, offsets: &TopicOffsets) -> bool {
+        offsets.iter().all(|(partition, offset)| self.ends.get(partition).is_some_and(|end| offset <= end))
+    }
+}
+
 /// The properties of a file that its reader found, apart from the rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileShape {

@@ -50,6 +50,8 @@ pub(super) struct SpooledRecord {
     /// When the row comes into force, in a table with a time column; or the record's timestamp in a topic. Otherwise
     /// [`Timestamp::MIN`].
     pub(super) time: Timestamp,
+    /// Whether an earlier load has read this record of a topic.
+    pub(super) was_read: bool,
     pub(super) record: TableRecord,
 }
 
@@ -105,6 +107,7 @@ impl SpooledRecord {
         }
         put(&mut out, self.origin.into());
         put_signed(&mut out, self.time.0.into());
+        out.push(self.was_read.into());
         self.record.put(&mut out);
         out
     }
@@ -126,6 +129,7 @@ impl SpooledRecord {
             effect,
             origin: input.small()?,
             time: Timestamp(input.word()?),
+            was_read: input.array()? != [0],
             record: TableRecord::take(input)?,
         })
     }

@@ -14,18 +14,17 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
-use super::spool::{RowEffect, SpooledRecord};
+use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
+use super::spool::RowEffect;
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
 use super::version_clock::VersionClock;
 use super::writer::SegmentWriter;
-use super::{LoadMode, TableLoader, table_of};
+use super::{LoadMode, TableLoader, table_of, topic_changes};
 use crate::decode::RawRecord;
 
 /// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
@@ -33,19 +32,16 @@ use crate::decode::RawRecord;
 const ABSENCE_ALLOWED: Span = Span::seconds(60);
 /// The pause after a refused comparison.
 const RETRY_AFTER: Span = Span::seconds(60);
-/// The limit on the passes of a comparison. Compaction may replace a record by one beyond the end that a pass started
-/// with, so the next pass reads the new records.
-const READINGS_MAX: usize = 3;
 
 /// The parts of [`SourcePosition::Topic`] from which a load continues.
 #[derive(Clone)]
-struct TopicCursor {
+pub(super) struct TopicCursor {
     /// The next offset to read in each partition.
-    next: TopicOffsets,
+    pub(super) next: TopicOffsets,
     /// Fingerprints of the last records read, which reveal if the topic has replaced them.
-    last: TopicFingerprints,
+    pub(super) last: TopicFingerprints,
     /// When the loader was last at the end of the topic.
-    at_end: Timestamp,
+    pub(super) at_end: Timestamp,
 }
 
 impl TableLoader {
@@ -53,7 +49,14 @@ impl TableLoader {
     pub(super) fn load_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
         let now = ports.now();
         let topic = ports.topic()?;
+        if self.has_topic_ledger() {
+            let cursor = &mut self.head.cursor;
+            let position = if cursor.position == SourcePosition::Unknown { &self.followed } else { &cursor.position };
+            topic_changes::note_topic(&mut cursor.ledger.topic, position, &topic);
+        }
+
         if !mode.demands_comparison()
+            && !topic_changes::is_recount_due(&self.head.cursor.ledger.topic, now)
             && let Some(from) = self.continuation(&self.head.cursor.position, &topic, now)
         {
             let result = self.follow(ports, &topic, &from, now);
@@ -65,6 +68,8 @@ impl TableLoader {
             if !may_have_missed_records {
                 return result;
             }
+            // The topic may have replaced records that were read.
+            self.head.cursor.ledger.topic.may_lack_read_rows |= result.is_err();
             self.head.cursor.position = SourcePosition::Unknown;
         }
         self.compare_and_resume(ports, mode, &topic, now)
@@ -105,7 +110,7 @@ impl TableLoader {
     /// The cursor from which to follow the topic, or `None` if `position` is unusable and a comparison is needed.
     fn continuation(&self, position: &SourcePosition, topic: &TopicState, now: Timestamp) -> Option<TopicCursor> {
         let SourcePosition::Topic { id, next, last, at_end } = position.clone() else { return None };
-        let is_within = next.iter().all(|(partition, next)| topic.ends.get(partition).is_some_and(|end| next <= end));
+        let is_within = topic.reaches(&next);
         let from = TopicCursor { next, last, at_end };
         (id == topic.id && is_within && !self.may_lack_tombstones(topic, &from, now)).then_some(from)
     }
@@ -121,7 +126,7 @@ impl TableLoader {
     }
 
     /// The clock that assigns times to the versions of an undated table, for the records after `from`.
-    fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
+    pub(super) fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
         VersionClock::new(self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time), from.at_end, now)
     }
 
@@ -141,6 +146,7 @@ impl TableLoader {
         let mut decoder = None;
         let mut report = LoadReport { time: now, ..LoadReport::default() };
         let is_undated = table_of(self.source_plan()).dated.is_none();
+        let has_topic_ledger = self.has_topic_ledger();
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -177,7 +183,7 @@ impl TableLoader {
         };
 
         // The changes of a row must be applied in time order, even if they are in different partitions.
-        if plan.sources.has_row_key(source)
+        if (has_topic_ledger || plan.sources.has_row_key(source))
             && ends.iter().filter(|(partition, end)| next[partition] < **end).count() > 1
         {
             let mut merge = PartitionMerge::new(ports.sort()?);
@@ -200,102 +206,11 @@ impl TableLoader {
             writer.cursor.ledger.report = Some(report);
             writer.cursor.ledger.warnings = warnings(&report);
         }
-        writer.finish_unless_empty()
-    }
 
-    /// Compares the whole topic with the table, except for the keys that have records after `resume_from`. These keys
-    /// are loaded by following the topic afterwards, so that each version gets its own time (trace T21 in
-    /// `docs/internals/protocols.md`).
-    fn compare_topic(
-        &mut self,
-        ports: &impl LoaderPorts,
-        mode: LoadMode,
-        resume_from: Option<&TopicCursor>,
-    ) -> Result<(), LoadError> {
-        let at_end = ports.now();
-        let mut next = ports.earliest_offsets()?;
-        let topic = ports.topic()?;
-        let has_lost_records = topic.has_retention && next.values().any(|earliest| *earliest > 0);
-
-        // Read all records into a sort by key. Each pass continues where the previous one ended.
-        let mut decoder = TopicDecoder::new(&self.plan, self.source, topic.id, at_end);
-        let mut rows = ports.sort()?;
-        let mut last = TopicFingerprints::new();
-        for _ in 0..READINGS_MAX {
-            let TopicState { id, ends, .. } = ports.topic()?;
-            if id != topic.id || !ends.keys().eq(next.keys()) {
-                return Err(LoadError::RecordsLost);
-            }
-            if ends == next {
-                break;
-            }
-            ports.read_topic(&next, &last.clone(), &ends, &mut |partition, record| {
-                last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (partition, fingerprint)));
-                let Some(mut row) = decoder.decode(ports, partition, record, None)? else { return Ok(()) };
-                let will_be_followed = resume_from
-                    .is_some_and(|cursor| cursor.next.get(&partition).is_none_or(|next| record.offset >= *next));
-                if will_be_followed && row.effect == RowEffect::Nothing {
-                    // Following this rejected record will not change its row, so the key must still be compared.
-                    return Ok(());
-                }
-                // The origin is the partition, or a marker that makes the comparison skip this key.
-                row.origin = if will_be_followed { SpooledRecord::FOLLOWED_NEXT } else { partition };
-                row.time = record.log_timestamp;
-                rows.push(row.key_order(), &row.to_bytes())
-            })?;
-            next = ends;
-        }
-
-        let mut comparison = self.compare(ports, rows, None, self.starts_over())?;
-        if let Some(why) = self.rejected_rows_problem(&comparison.report) {
-            let first_problem = decoder.versions.first_problem.unwrap_or_default().after("; the first: ");
-            return Err(LoadError::Refused(
-                QuotingMessage::new(&why, &first_problem).context(self.source_plan().origin()),
-            ));
-        }
-
-        // A source with `row_key` that is added again keeps the rows that only its history has.
-        let drops_rows = self.starts_over() && !self.source_plan().has_row_key();
-        let deletes_missing_rows = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
-        // `missing` counts the rows that the table has and the topic lacks. If retention may have removed them from the
-        // topic, they stay in the table: zeroing the count prevents their deletion.
-        let retained_rows =
-            (has_lost_records && !deletes_missing_rows).then(|| std::mem::take(&mut comparison.missing));
-        let warnings = warnings(&comparison.report);
-        comparison.since = resume_from.map(|from| self.version_clock(from, at_end).newest());
-
-        let mut writer = self.write_comparison(ports, comparison, mode)?;
-        let resume = resume_from.cloned().unwrap_or(TopicCursor { next, last, at_end });
-        writer.cursor.position =
-            SourcePosition::Topic { id: topic.id, next: resume.next, last: resume.last, at_end: resume.at_end };
-        writer.cursor.retained_rows = retained_rows;
-        writer.cursor.ledger.stale_rows = 0;
-        writer.cursor.ledger.warnings = warnings;
-        writer.finish()
-    }
-
-    /// Why a comparison must be refused for its rejected rows, if it must.
-    fn rejected_rows_problem(&self, report: &LoadReport) -> Option<String> {
-        // Only `apply` is refused. Rejected records stay in the topic, and would block every later comparison.
-        if !self.is_awaited() {
-            return None;
-        }
-
-        let LoadReport { loaded, changed, rejected, .. } = *report;
-        let source = self.source_plan();
-        if source.row_key().is_some() {
-            // A source that was removed from the definitions and is now added again is never refused.
-            let is_new = !source.past.was_removed;
-            return (is_new && changed == 0 && rejected > 0)
-                .then(|| format!("none of its {rejected} rows can be used; correct the definitions"));
-        }
-
-        let allowed = table_of(source).max_rejected;
-        let changes_served_table = self.staging.is_some_and(|staging| staging.is_served);
-        (changes_served_table && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
-            "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
-            loaded + rejected
-        ))
+        // Nodes measure the loader's lag by the stored position, so it must also pass offsets without a row, such as
+        // transaction markers.
+        let has_moved = saved_offsets != *ends;
+        if has_moved && has_topic_ledger { writer.finish() } else { writer.finish_unless_empty() }
     }
 }
 
@@ -308,7 +223,7 @@ fn carry_over_rejections(staged: &LoadReport, report: &mut LoadReport) {
     }
 }
 
-fn warnings(report: &LoadReport) -> Vec<String> {
+pub(super) fn warnings(report: &LoadReport) -> Vec<String> {
     match *report {
         LoadReport { loaded: 0, rejected: 0, .. } => vec!["the topic has no rows".to_owned()],
         LoadReport { rejected: 0, .. } => Vec::new(),

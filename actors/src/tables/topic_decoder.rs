@@ -81,5 +81,5 @@ fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
     if let Some(time) = since {
         record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
     }
-    SpooledRecord { key, effect: RowEffect::Delete, origin: 0, time: Timestamp::MIN, record }
+    SpooledRecord { key, effect: RowEffect::Delete, origin: 0, time: Timestamp::MIN, was_read: false, record }
 }

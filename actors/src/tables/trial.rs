@@ -78,7 +78,7 @@ impl VersionDecoder {
             }
             _ => Timestamp::MIN,
         };
-        SpooledRecord { key: self.last_key(), effect, origin, time, record }
+        SpooledRecord { key: self.last_key(), effect, origin, time, was_read: false, record }
     }
 
     /// The effect of the record that was decoded last.

@@ -92,6 +92,9 @@ impl FormatLevel {
     /// A change of the definitions trusts the offsets that the nodes report, and so need not read the stored offsets of
     /// every range while ingest is paused.
     pub const TRUSTED_REPORTS: Self = Self::FIVE;
+    /// A table's loader copies all versions in its first load, stores every move of its position, and remembers what
+    /// has happened to its topic.
+    pub const TOPIC_LEDGERS: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.
     pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::TopicLedger;
 use crate::ids::{ControlIndex, Offset};
 use crate::time::Timestamp;
 
@@ -35,6 +36,9 @@ pub struct TableLedger {
     pub last_erasure: ControlIndex,
     /// The erasures that were prepared but not yet in force when the segment was written.
     pub prepared_erasures: Vec<PreparedErasure>,
+    /// Stored separately, from format level 5 on.
+    #[serde(skip)]
+    pub topic: TopicLedger,
 }
 
 impl TableLedger {

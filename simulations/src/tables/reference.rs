@@ -33,12 +33,16 @@ pub(super) struct ReferenceTable {
 impl ReferenceTable {
     /// The error describes a row of an undated table that is older than one before it.
     pub(super) fn append(&mut self, segment: &TableSegment) -> Result<(), String> {
+        // A first load copies old versions too, and repeats them after an interruption. No read can see that.
+        let is_readable = self.segments.last().is_some_and(|last| last.head.cursor.first_load.is_some());
         self.segments.push(segment.clone());
         for (offset, record) in (segment.head.first..).zip(&segment.records) {
             let Some((user, dated, value)) = parse(record) else { continue };
             let time = dated.or_else(|| Timestamp::parse(&text(header(record, RecordHeaders::FIRST_TIMESTAMP)?)).ok());
             let versions = self.versions.entry(user).or_default();
-            if let Some(newer) = versions.iter().find(|it| dated.is_none() && value.is_some() && it.value > value) {
+            if is_readable
+                && let Some(newer) = versions.iter().find(|it| dated.is_none() && value.is_some() && it.value > value)
+            {
                 return Err(format!("offset {offset} has {value:?}, after {:?} at {}", newer.value, newer.offset));
             }
             versions.push(ReferenceVersion { time: time.unwrap_or(segment.head.load_time), offset, value });

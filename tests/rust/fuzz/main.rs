@@ -27,7 +27,9 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
 use featuregrid_protocol::store_copy::CopyRecord;
-use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TableLedger, TableRecord, TableSegment};
+use featuregrid_protocol::table_log::{
+    SegmentHead, SourcePosition, TableLedger, TableRecord, TableSegment, TopicLedger,
+};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
 use featuregrid_protocol::varint::{ByteReader, put};
@@ -147,6 +149,7 @@ fn records(body: &[u8]) {
     drop(TableSegment::decode(body));
     drop(TableRecord::take(&mut ByteReader(body)));
     drop(decode_body::<TableLedger>(body, "ledger"));
+    drop(decode_body::<TopicLedger>(body, "topic ledger"));
     erasure_marks(body);
 }
 

@@ -54,9 +54,9 @@ fn a_record_replaces_its_row_in_the_same_segment_and_in_a_later_one() {
     assert_eq!(sum_after(rig, [row(1, 1, -9000), row(1, 2, -1), row(2, 10, 0)]), Some(12));
     assert_eq!(sum_after(rig, [row(2, 10, 0), row(1, 3, -5)]), Some(13));
     assert_eq!(sum_after(rig, [tombstone(1), tombstone(2)]), None);
-    let end = rig.head().end;
+    let records = rig.records();
     assert_eq!(sum_after(rig, [tombstone(1), tombstone(7)]), None);
-    assert_eq!(rig.head().end, end, "the deletion of an absent row is not stored");
+    assert_eq!(rig.records(), records, "the deletion of an absent row is not stored");
 }
 
 #[test]

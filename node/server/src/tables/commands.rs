@@ -302,5 +302,7 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
         format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")
     });
 
-    cursor.ledger.warnings.iter().cloned().chain(cursor.ledger.erasure_warning()).chain(lost).chain(late).collect()
+    let ledger = &cursor.ledger;
+    let of_ledger = ledger.warnings.iter().cloned().chain(ledger.erasure_warning());
+    of_ledger.chain(ledger.topic.warnings(&source.name)).chain(lost).chain(late).collect()
 }

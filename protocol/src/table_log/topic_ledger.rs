@@ -1,0 +1,99 @@
+//! What a table's loader remembers about its topic, beside its position.
+//!
+//! A topic is not a complete record of its table. Compaction and retention remove old versions and tombstones, and a
+//! new topic is incomplete until its snapshot has ended. These facts tell the loader and lookups how far to trust it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::TimeRange;
+use crate::ids::{Offset, TopicId};
+use crate::time::Timestamp;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicLedger {
+    /// The topic that was read last.
+    pub id: Option<TopicId>,
+    /// The offsets up to which that topic has been read. Unlike the position, these outlast a comparison.
+    pub read: BTreeMap<u32, Offset>,
+    /// Whether the table may lack rows of records that were read, as after a change of its fields.
+    pub may_lack_read_rows: bool,
+    /// Whether partitions were added after records had been read.
+    pub has_grown: bool,
+    /// The absent rows for which the last comparison found only a record that had been read before.
+    pub orphans: OrphanedRecords,
+    pub awaited_snapshot: Option<AwaitedSnapshot>,
+    /// The time of the oldest record, if the first load has copied all versions that the topic ever had.
+    pub versions_from: Option<Timestamp>,
+    /// The time in which the table was removed from the definitions.
+    pub unfollowed: TimeRange,
+    /// An upper bound on the event times of the records that retention deleted before they were read.
+    pub newest_lost: Option<Timestamp>,
+}
+
+/// Counts of records that have probably outlived their tombstones, because those went to another partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrphanedRecords {
+    pub skipped: u64,
+    pub loaded: u64,
+}
+
+/// A replaced topic lacks rows of its table. These rows stay while a snapshot may still bring them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedSnapshot {
+    pub missing: u64,
+    /// When a comparison first found this count.
+    pub since: Timestamp,
+}
+
+/// The times for which the log of a topic has the versions of its rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownVersions {
+    /// Versions from before this time may be absent.
+    pub from: Timestamp,
+    /// When the first load ended.
+    pub first_load: Timestamp,
+    /// The versions of this later period are absent too.
+    pub gap: TimeRange,
+}
+
+impl TopicLedger {
+    #[must_use]
+    pub fn warnings(&self, table: &str) -> Vec<String> {
+        let accept = format!("`featuregrid tables sync {table} --accept`");
+        let OrphanedRecords { skipped, loaded } = self.orphans;
+        let mut warnings = Vec::new();
+
+        if self.has_grown {
+            warnings.push(
+                "partitions were added to the topic, so a deleted row can stay in its old partition, where a new cluster would find it; write a snapshot to a new topic, and change `topic`".to_owned(),
+            );
+        }
+        if skipped > 0 {
+            warnings.push(format!(
+                "{skipped} deleted rows stay deleted, although one partition still has an old record of each; {accept} would load them again"
+            ));
+        }
+        if loaded > 0 {
+            warnings.push(format!(
+                "the last comparison loaded {loaded} absent rows from old records; if they had been deleted in another partition, publish their tombstones again"
+            ));
+        }
+        if let Some(AwaitedSnapshot { missing, .. }) = self.awaited_snapshot.filter(AwaitedSnapshot::is_counted) {
+            warnings.push(format!(
+                "the topic is new, and lacked {missing} rows at the last comparison; they stay while its snapshot makes progress, or until {accept}"
+            ));
+        }
+        warnings
+    }
+}
+
+impl AwaitedSnapshot {
+    /// The state before the first comparison with the new topic.
+    pub const UNCOUNTED: Self = Self { missing: u64::MAX, since: Timestamp::MIN };
+
+    fn is_counted(&self) -> bool {
+        *self != Self::UNCOUNTED
+    }
+}

@@ -19,6 +19,7 @@ mod evaluator;
 mod event;
 mod loader;
 mod partition;
+mod read_time;
 mod repair;
 
 pub use self::evaluator::{LookupEvaluator, LookupRead};

@@ -38,6 +38,7 @@ mod versions;
 mod weight;
 
 pub(crate) use append::append_row;
+pub(crate) use apply_row::is_crowded;
 pub(crate) use canonical::{decode, encode};
 pub(crate) use changing_rows::UnmatchedRetraction;
 pub(crate) use heap::PageHeap;

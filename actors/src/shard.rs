@@ -15,6 +15,7 @@
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
 //! - `entities`: additional queries for sinks. `table`: the rows of tables.
+//! - `replay_buffer`, `lookup_replay`: the recent past of entities, for exact lookups.
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk. `expiry`: freeing expired entities.
@@ -41,12 +42,14 @@ mod layout;
 mod loading;
 mod lookahead;
 mod lookup_marks;
+mod lookup_replay;
 mod mark;
 mod eviction;
 mod page_owners;
 mod range;
 mod ranges;
 mod read;
+mod replay_buffer;
 mod router;
 mod slab;
 mod snapshot;
@@ -130,9 +133,12 @@ impl Shard {
     /// A shard without ranges; ranges are added under `plan`.
     #[must_use]
     pub fn new(plan: Arc<Plan>) -> Self {
+        Self::with_layout(Arc::new(PlanLayout::new(plan)))
+    }
+
+    fn with_layout(layout: Arc<PlanLayout>) -> Self {
         let mut plans = KnownPlans::default();
-        plans.add(Arc::clone(&plan));
-        let layout = Arc::new(PlanLayout::new(plan));
+        plans.add(Arc::clone(&layout.plan));
         Self {
             plans,
             layout,

@@ -23,7 +23,7 @@ mod shape;
 mod units;
 
 pub(crate) use bounds::LadderBounds;
-pub use evaluation_time::{AsOf, EvaluationTime, NewestEvents, requested_time, resolve};
+pub use evaluation_time::{AsOf, EvaluationTime, LookupTime, NewestEvents, requested_time, resolve};
 pub(crate) use group::{WindowGroup, WindowTail};
 pub(crate) use pass::{PassInterval, WindowPass, WindowResults};
 pub(crate) use session::{SessionExtent, SessionPiece};

@@ -244,6 +244,8 @@ mutations! {
     L12TrustsOldSegment => "l12_trusts_old_segment",
     /// A fill drops a row that only the last read had found.
     L13DropsAwaited => "l13_drops_awaited",
+    /// A live lookup sees the changes of rows that were made after its event.
+    L17SeesLaterChange => "l17_sees_later_change",
     /// The list of one field of a sequence skips the records in which it is null.
     Q1NullLosesPlace => "q1_null_loses_place",
     /// A text in a record ends at its first comma, as if commas separated the fields.

@@ -89,6 +89,14 @@ pub struct Row<'a> {
     pub id: Option<&'a EventId>,
 }
 
+impl Row<'_> {
+    /// When a changing row was added or retracted. Only valid after [`RowBatch::set_version_time`].
+    #[must_use]
+    pub fn version_time(&self) -> Timestamp {
+        self.numbers.last().map_or(Timestamp::MAX, |micros| Timestamp(*micros))
+    }
+}
+
 /// The texts of one row, in order of measure. Each is preceded by a character whose code point is its length in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PackedTexts<'a>(&'a str);
@@ -209,6 +217,17 @@ impl RowBatch {
             let sparse = self.sparse.get_or_insert_default();
             sparse.texts.push_str(texts.0);
             sparse.text_ends.push((at, sparse.texts.len() as u32));
+        }
+    }
+
+    /// Appends the time of a change to the numbers of each row from index `first` on. Measures find their numbers by
+    /// counting from the start, so they ignore this one.
+    pub fn set_version_time(&mut self, first: usize, time: Timestamp) {
+        let mut end = self.numbers.len();
+        for head in self.heads[first..].iter_mut().rev() {
+            self.numbers.insert(end, time.0);
+            end -= usize::from(head.number_len);
+            head.number_len += 1;
         }
     }
 
@@ -359,6 +378,16 @@ mod tests {
             let got: Vec<Vec<&str>> = batch.iter().map(|row| row.texts.collect()).collect();
             assert_eq!(got, rows.map(<[_]>::to_vec));
         }
+    }
+
+    #[test]
+    fn version_time_follows_the_numbers_of_the_last_rows() {
+        let mut batch = RowBatch::default();
+        for numbers in [&[1][..], &[2, 3], &[], &[4]] {
+            batch.push(head(0), b"key", numbers);
+        }
+        batch.set_version_time(1, Timestamp(9));
+        assert_eq!(Vec::from_iter(batch.iter().map(|row| row.numbers)), [&[1][..], &[2, 3, 9], &[9], &[4, 9]]);
     }
 
     fn head(offset: Offset) -> RowHead {

@@ -1,13 +1,14 @@
 //! The scenario `changes`: aggregates over rows that are updated, moved and deleted (PROTOCOLS U).
 //!
 //! It builds on `loaders`. The `database` writes its changes to the topic of the `world`, and `backfill` changes the
-//! definitions. `checks` compares reads with the `reference`, and `training` does so for training sets.
+//! definitions. `checks` compares reads with the `reference`, as `lookups` and `training` do for theirs.
 //! `erasure` is a second scenario in this world.
 
 mod backfill;
 mod checks;
 mod database;
 mod erasure;
+mod lookups;
 mod reference;
 mod training;
 mod world;
@@ -28,6 +29,7 @@ pub const SCENARIO: Scenario = Scenario {
     name: "changes",
     about: "rows are updated, moved, deleted and sent again, while loaders crash and views are rebuilt",
     mutations: &[
+        Mutation::L17SeesLaterChange,
         Mutation::U1TrustsRepeat,
         Mutation::U2StaleRecord,
         Mutation::U3RetractsFuture,

@@ -2,7 +2,7 @@
 //!
 //! It has no network and no ownership. The `world` has the logs, to which the `producer` and the `loading` append, and
 //! each `node` follows them at its own pace. `changes` adds control entries, whose `backfill` begins with a `fill`.
-//! `checks` compares the derived logs and all reads with the `reference`.
+//! `checks` compares the derived logs and all reads with the `reference`, and each run ends with a `refill`.
 
 mod backfill;
 mod changes;
@@ -12,6 +12,7 @@ mod loading;
 mod node;
 mod producer;
 mod reference;
+mod refill;
 mod world;
 
 use featuregrid_protocol::mutations::Mutation;
@@ -63,6 +64,8 @@ impl DerivedWorld {
     fn run(&mut self) -> CheckResult {
         (0..PHASES).try_for_each(|_| self.run_phase())?;
         self.add_lookup_behind_log()?;
+        self.check_burst()?;
+        self.check_refill()?;
         self.check_activity()
     }
 

@@ -167,11 +167,16 @@ fn warn_of_missing_past<'p>(
     lines: &mut Vec<String>,
 ) {
     let (changing, others): (Vec<_>, Vec<_>) = added.partition(|view| target.sources.has_row_key(view.source));
-    lines.extend(changing.iter().map(|view| format!(
-        "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
-        view.name
-    )));
-    lines.extend(others.iter().filter(|view| is_undated(target, view)).map(|table| format!(
+    lines.extend(changing.iter().map(|view| {
+        format!(
+            "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged",
+            view.name
+        )
+    }));
+    // A fill counts the events that precede the versions in a topic, so only files need a warning in advance.
+    let has_only_present_rows =
+        |view: &&&ViewPlan| is_undated(target, view) && target.source_of(view).files().is_some();
+    lines.extend(others.iter().filter(has_only_present_rows).map(|table| format!(
         "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
         table.name
     )));

@@ -14,6 +14,7 @@
 //! step        reads                       follows
 //! AtEvent     at the event's time
 //! AfterWait   at that time plus `wait`    a miss, if the lookup has a `wait`
+//! FirstLoad   the table's first load      a miss before the table's known versions (only in a fill)
 //! PresentRow  the table's present row     a second miss, if the table is read at arrival times (only live)
 //! Later       the view's present values   a read at a time that the view does not cover (only live)
 //! ```
@@ -39,22 +40,22 @@ use std::sync::Arc;
 
 use featuregrid_protocol::definition::result_meaning;
 use featuregrid_protocol::derived::{LoaderCounts, LookupMark};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{DerivedPlan, FieldSlot, Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::table_log::KnownVersions;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::event::{EventLookups, InputState, LookupStep};
+use super::read_time::{ArrivalRule, arrival};
 use crate::aggregate::AnswerSpec;
 use crate::decode::{DecodedField, LookupArguments, ParsedRecord};
 use crate::shard::ResultSelection;
-
-/// Moves an arrival time to the last microsecond of its millisecond, because Kafka truncates timestamps to milliseconds
-/// while table rows have finer times.
-const REST_OF_MILLISECOND: Span = Span(999);
+use crate::window::{AsOf, LookupTime};
 
 pub struct LookupEvaluator {
     /// The plan that declares the lookups.
@@ -84,8 +85,9 @@ struct LookedUpView {
     selection: ResultSelection,
     /// One entry for each result in `selection`.
     results: Vec<LookedUpResult>,
-    /// Whether the view is a table from a topic without a timestamp field, which is read at the event's arrival time.
-    follows_arrival: bool,
+    arrival: ArrivalRule,
+    /// `None` unless the rows were loaded by a cluster.
+    versions: Option<KnownVersions>,
     /// Whether the view itself uses lookups that a repair may correct. A reading that depends on approximate lookups
     /// has the flag `inexact_input`.
     is_repairable: bool,
@@ -109,9 +111,22 @@ struct LookedUpResult {
 pub struct LookupRead {
     pub key: Vec<u8>,
     /// The evaluation time. `None` means the present, which a fill never reads.
-    pub time: Option<Timestamp>,
+    pub time: Option<LookupTime>,
     /// The request values: the parameters that the view expects from its reader.
     pub sent: TypedRequestColumns,
+}
+
+impl LookupRead {
+    /// The time for a live read of `view`. `clock` is the present.
+    #[must_use]
+    pub fn as_of(&self, plan: &Plan, view: &ViewPlan, clock: Timestamp) -> AsOf {
+        let is_replayed = view.table.is_none() && plan.source_of(view).level >= FormatLevel::LOOKUP_CUTOFFS;
+        match self.time {
+            Some(time) if is_replayed => AsOf::Lookup(time),
+            Some(time) => AsOf::At(time.at),
+            None => AsOf::Now { clock },
+        }
+    }
 }
 
 impl LookupEvaluator {
@@ -163,14 +178,14 @@ impl LookupEvaluator {
             return None;
         }
 
-        let is_undated_topic = source.table().is_some_and(|table| table.files.is_none() && table.dated.is_none());
         // For past events, a repair only matters if the view is computed from the lookups that the cluster has stored
         // (`past.derived.is_recorded`).
         Some(LookedUpView {
             arguments: LookupArguments::new(plan, &view.request),
             selection: ResultSelection { view: index, results: selected.into() },
             results,
-            follows_arrival: view.table.is_some() && is_undated_topic,
+            arrival: ArrivalRule::of(source),
+            versions: source.past.known_versions,
             is_repairable: view.uses_lookups() && (self.is_live || source.past.derived.is_recorded),
         })
     }
@@ -239,18 +254,14 @@ impl LookupEvaluator {
     pub fn begin(&self, event: &ParsedRecord<'_>) -> EventLookups {
         let shift = if enabled(Mutation::L7IncludesEvent) { Span::TICK } else { Span(0) };
         let time = event.event_time.unwrap_or_default() + shift;
-        let arrival = match event.log_timestamp {
-            // The record has no timestamp.
-            Timestamp::MAX => time,
-            logged => time.max(logged.floor(Span::millis(1)) + REST_OF_MILLISECOND),
-        };
         EventLookups {
             time,
-            arrival,
+            arrival: arrival(time, event.log_timestamp),
             fields: self.slots.iter().map(|slot| event.fields[*slot].clone().into_owned()).collect(),
             steps: self.lookups().map(|_| LookupStep::AtEvent).collect(),
             inputs: self.derived.inputs.iter().map(|input| InputState::open(input.id)).collect(),
             missed: 0,
+            backdated: 0,
         }
     }
 
@@ -290,10 +301,11 @@ impl LookupEvaluator {
             return None;
         };
 
-        let first_read_time = if view.follows_arrival { event.arrival } else { event.time };
+        let first_read = view.first_read(event);
         let time = match step {
-            LookupStep::AtEvent => Some(first_read_time),
-            LookupStep::AfterWait => Some(first_read_time + wait),
+            LookupStep::AtEvent => Some(first_read),
+            LookupStep::AfterWait => Some(LookupTime { at: first_read.at + wait, cutoff: first_read.cutoff + wait }),
+            LookupStep::FirstLoad => view.versions.map(|versions| LookupTime::at(versions.first_load)),
             LookupStep::PresentRow | LookupStep::Later | LookupStep::Done => None,
         };
         Some(LookupRead { key, time, sent })
@@ -331,8 +343,9 @@ impl LookupEvaluator {
     pub fn accept(&self, event: &mut EventLookups, lookup: usize, edge: EdgePrecision, readings: Vec<FeatureReading>) {
         let CompiledLookup { needs, view: Some(view), .. } = &self.lookups[lookup] else { return };
         let step = event.steps[lookup];
-        let is_miss = readings.iter().all(|reading| reading.value == Value::Null)
-            || readings.iter().any(|reading| reading.status == ValueStatus::NotFound);
+        let is_absent = readings.iter().any(|reading| reading.status == ValueStatus::NotFound);
+        let is_miss = is_absent || readings.iter().all(|reading| reading.value == Value::Null);
+        let coverage = view.coverage(event);
         let is_out_of_range = readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange);
         let is_rounded = edge == EdgePrecision::Rounded;
 
@@ -342,7 +355,7 @@ impl LookupEvaluator {
             // The view cannot be evaluated at that time, so fall back to its present values.
             LookupStep::Later
         } else if is_miss && !is_rounded {
-            self.step_after_miss(lookup, view, step)
+            self.step_after_miss(lookup, view, step, is_absent && coverage == VersionCoverage::MayLackRow)
         } else {
             // Even a miss at a rounded time is final: the exact time may have had a value, which a repair will find.
             LookupStep::Done
@@ -353,8 +366,11 @@ impl LookupEvaluator {
 
         // The answer is final. `missed` has one bit for each lookup.
         event.missed |= u32::from(is_miss) << lookup;
+        let is_backdated = step == LookupStep::FirstLoad && !is_miss;
+        event.backdated |= u32::from(is_backdated) << lookup;
+        let lacks_versions = coverage == VersionCoverage::Unknown;
         // All values of the lookup share two marks: one for the time of the read, and one from the inputs of its key.
-        let time_mark = if step == LookupStep::Later {
+        let time_mark = if step == LookupStep::Later || (lacks_versions && self.is_live) {
             Some(LookupMark::Later)
         } else if step == LookupStep::PresentRow && !is_miss {
             Some(LookupMark::Awaited)
@@ -362,7 +378,7 @@ impl LookupEvaluator {
             is_rounded.then_some(LookupMark::Rounded)
         } else {
             // A repair would only repeat this fill, so use a mark that requests none.
-            (is_rounded || is_out_of_range).then_some(LookupMark::Inexact)
+            (is_rounded || is_out_of_range || is_backdated || lacks_versions).then_some(LookupMark::Inexact)
         };
         let shared_mark = time_mark.max(flagged_mark(event, needs.iter().copied()));
         Self::store_readings(event, view, readings, is_miss, shared_mark);
@@ -397,14 +413,28 @@ impl LookupEvaluator {
         }
     }
 
-    /// The retry after a read has found nothing: first after the lookup's `wait`, and then of the table's present row.
-    fn step_after_miss(&self, lookup: usize, view: &LookedUpView, step: LookupStep) -> LookupStep {
+    /// The retry after a read has found nothing. `may_lack_row` means that the table may have had a row which its
+    /// topic no longer contained.
+    fn step_after_miss(&self, lookup: usize, view: &LookedUpView, step: LookupStep, may_lack_row: bool) -> LookupStep {
+        let plan = &self.derived.lookups[lookup];
+        let reads_present_row = view.arrival == ArrivalRule::SelectsRow && self.is_live;
         match step {
-            LookupStep::AtEvent if self.derived.lookups[lookup].wait > Span(0) => LookupStep::AfterWait,
-            LookupStep::AfterWait if view.follows_arrival && self.is_live && !enabled(Mutation::L9NoLastRead) => {
-                LookupStep::PresentRow
-            }
+            LookupStep::AtEvent if plan.wait > Span(0) => LookupStep::AfterWait,
+            // The live loader leaves backdating to a repair, whose fill reports how many events it concerns.
+            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row => match (plan.backdate, self.is_live) {
+                (true, true) => LookupStep::Later,
+                (true, false) => LookupStep::FirstLoad,
+                (false, _) => LookupStep::Done,
+            },
+            LookupStep::AfterWait if reads_present_row && !enabled(Mutation::L9NoLastRead) => LookupStep::PresentRow,
             _ => LookupStep::Done,
+        }
+    }
+
+    /// Tells a live evaluator which versions the table of a lookup has. Other evaluators find that in their plan.
+    pub(super) fn set_known_versions(&mut self, lookup: usize, versions: Option<KnownVersions>) {
+        if let Some(view) = &mut self.lookups[lookup].view {
+            view.versions = versions;
         }
     }
 
@@ -426,6 +456,32 @@ impl LookupEvaluator {
                 Some(LookupMark::Inherited | LookupMark::Unfilled) => counts.unfilled += 1,
                 Some(LookupMark::Awaited | LookupMark::Inexact) | None => {}
             }
+        }
+    }
+}
+
+/// Whether a looked-up source has the versions that its rows had at an event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum VersionCoverage {
+    Complete,
+    /// Topics lose their oldest versions first. So a row that is found is right, but an absent one may have existed.
+    MayLackRow,
+    Unknown,
+}
+
+impl LookedUpView {
+    fn first_read(&self, event: &EventLookups) -> LookupTime {
+        self.arrival.read_time(event.time, event.arrival)
+    }
+
+    fn coverage(&self, event: &EventLookups) -> VersionCoverage {
+        let Some(versions) = self.versions else { return VersionCoverage::Complete };
+        let cutoff = self.first_read(event).cutoff;
+        match self.arrival {
+            ArrivalRule::SelectsRow if versions.gap.contains(cutoff) => VersionCoverage::Unknown,
+            ArrivalRule::SelectsRow if cutoff < versions.from => VersionCoverage::MayLackRow,
+            ArrivalRule::CutsOffChanges { .. } if cutoff < versions.first_load => VersionCoverage::Unknown,
+            _ => VersionCoverage::Complete,
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::decode::DecodedField;
 #[derive(Clone, Debug)]
 pub struct EventLookups {
     pub(super) time: Timestamp,
-    /// When the event reached the log. Tables from topics without a timestamp field are read at this time.
+    /// When the event reached the log. Lookups see the rows that topics had by this time.
     pub(super) arrival: Timestamp,
     /// The event's fields that keys and request values use.
     pub(super) fields: Box<[DecodedField<'static>]>,
@@ -26,6 +26,8 @@ pub struct EventLookups {
     pub(super) inputs: Box<[InputState]>,
     /// A bit for each lookup whose last read has found nothing.
     pub(super) missed: u32,
+    /// A bit for each lookup that has taken the row of a table's first load.
+    pub(super) backdated: u32,
 }
 
 /// The next read of a lookup.
@@ -35,6 +37,8 @@ pub(super) enum LookupStep {
     AtEvent,
     /// A second read after a miss, at a time that is later by `wait`.
     AfterWait,
+    /// The row of a table's first load, after a miss at a time whose versions are unknown.
+    FirstLoad,
     /// The present row of a table, after a second miss.
     PresentRow,
     /// The present values, because the view can no longer or not yet be evaluated at the requested time.
@@ -124,6 +128,11 @@ impl EventLookups {
     #[must_use]
     pub fn has_missed(&self, lookup: usize) -> bool {
         (self.missed >> lookup) & 1 == 1
+    }
+
+    #[must_use]
+    pub fn is_backdated(&self, lookup: usize) -> bool {
+        (self.backdated >> lookup) & 1 == 1
     }
 
     /// Turns `Inherited` marks (the looked-up result was itself flagged) into the permanent `Inexact`, for views whose

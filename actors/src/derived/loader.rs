@@ -17,7 +17,7 @@ use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{LogCursor, OffsetVector};
 use featuregrid_protocol::schema::ParsedSchema;
-use featuregrid_protocol::table_log::{SegmentHead, TableSegment};
+use featuregrid_protocol::table_log::{KnownVersions, SegmentHead, TableSegment};
 use featuregrid_protocol::time::Timestamp;
 
 use super::partition::PartitionLoader;
@@ -169,6 +169,11 @@ impl DerivedLoader {
             }
         }
         batches
+    }
+
+    /// Notes which versions the table of a batch has. Call this before [`Self::accept`].
+    pub fn set_known_versions(&mut self, batch: &LookupBatch, versions: Option<KnownVersions>) {
+        self.evaluators[batch.evaluator].set_known_versions(batch.lookup, versions);
     }
 
     /// Takes an answer for each read of a batch.

@@ -25,14 +25,21 @@ use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Timestamp;
 
 use super::heap::RowTexts;
-use super::page::{EntityPage, PageMemory};
+use super::page::{EntityPage, PageMemory, tail_words};
 use super::raw::{self, IncomingRow, RawRow, RawRows, RowOrder};
 use crate::aggregate::ValueCollection;
-use crate::window::LadderBounds;
+use crate::window::{LadderBounds, LadderShape};
 
 /// Raw rows that accumulate before tiling. Most updates then write only one row, and a page with few events needs no
 /// tiles.
 pub(super) const RAW_FLUSH_THRESHOLD: usize = RAW_ROWS_MAX + 16;
+
+/// Whether the page in `words` has so many raw rows from `recent_from` on that one more would move one into a tile.
+pub(crate) fn is_crowded(shape: &LadderShape, words: &[u64], recent_from: Timestamp) -> bool {
+    let newest_first = &words[words.len() - tail_words(shape, words)..];
+    // The first word of a raw row is its event time.
+    newest_first.get((RAW_ROWS_MAX - 1) * shape.row_words()).is_some_and(|time| *time as i64 >= recent_from.0)
+}
 
 #[derive(Clone, Copy, Debug)]
 struct TargetTile {

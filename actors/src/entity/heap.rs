@@ -34,6 +34,20 @@ pub(crate) struct PageHeap {
     pub(super) cache: MergeCache,
 }
 
+/// A copy has no cache. Its vectors may have less spare capacity, so `bytes` can overstate its size.
+impl Clone for PageHeap {
+    fn clone(&self) -> Self {
+        Self {
+            lifetime: self.lifetime.clone(),
+            tiles: self.tiles.clone(),
+            rows: self.rows.clone(),
+            texts: self.texts.clone(),
+            bytes: self.bytes,
+            cache: MergeCache::EMPTY,
+        }
+    }
+}
+
 /// Applies `add` and updates the byte count.
 fn change(collections: &mut TileCollections, bytes: &mut usize, add: impl FnOnce(&mut [ValueCollection])) {
     *bytes -= collections.bytes();

@@ -48,13 +48,17 @@ pub(crate) trait PageMemory {
 }
 
 /// Storage for a page that owns its memory, rather than borrowing it from a shard's allocator.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StandalonePage {
     pub(crate) words: Vec<u64>,
     pub(crate) heap: PageHeap,
 }
 
 impl StandalonePage {
+    pub(crate) fn bytes(&self) -> usize {
+        size_of_val(&*self.words) + self.heap.bytes()
+    }
+
     /// Moves a page out of its memory, which must be freed afterwards.
     pub(crate) fn take(memory: &mut impl PageMemory) -> Self {
         // `heap_mut` may allocate a heap, so avoid it for a page that has none.

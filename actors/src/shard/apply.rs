@@ -17,6 +17,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{PartitionId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -73,6 +74,7 @@ impl Shard {
     /// `feed::FeedReceiver` must have admitted the frame for exactly these ranges. If the frame precedes a range's
     /// activation, its older plan must be registered.
     pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> AppliedFrame {
+        self.read_buffers.replay = None;
         if frame.partition.is_backfill() {
             return AppliedFrame { rows: self.applier().apply_backfill(frame, ranges) };
         }
@@ -81,6 +83,9 @@ impl Shard {
         // until the selection succeeds.
         while let Err(child) = self.applier().select_moving(ranges) {
             self.split_for(child);
+        }
+        if self.layout.plan.sources.has_row_key(frame.partition.source()) {
+            self.applier().begin_buffering();
         }
         self.applier().apply_live(frame)
     }
@@ -120,6 +125,15 @@ impl FrameApplier<'_> {
         self.expire_moving_ids(frame.partition);
         self.merge_frontiers(last_frontier);
         AppliedFrame { rows }
+    }
+
+    /// Notes from when the replay buffers have all changes. This must precede the frame, which advances the clock.
+    fn begin_buffering(&mut self) {
+        for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
+            for view in state.layout.replayed_changes.iter().map(|view| &state.layout.views[*view]) {
+                state.replay_buffer.begin(view.id, view.t_max(self.frontiers.clocks(state.frontier)));
+            }
+        }
     }
 
     /// Advances the moving ranges to the end of `frame`, and returns the new frontier of the last one.
@@ -308,7 +322,11 @@ pub(super) fn apply_row(
         return true;
     }
 
-    for ladder in layout.ladders.clone() {
+    let ladders = layout.ladders.clone();
+    if layout.is_replayed {
+        state.buffer_row(view, slab, &scratch.bounds, partition, row);
+    }
+    for ladder in ladders {
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition, row, columns: ALL_COLUMNS };
         let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, hint.take());
@@ -367,6 +385,15 @@ fn apply_older(
     // A row whose key was erased after the older plan still counts as applied, but is added to no page.
     let is_erased = state.layout.plan.erasure_rules().erases_entity(old, row.key, plan.index)
         && !enabled(Mutation::X1AppliesErasedRow);
+    if !is_erased && state.layout.views[*view].is_replayed {
+        let current = &state.layout.plan.views[*view];
+        // The replay buffer does not translate rows.
+        if is_served && source.level >= FormatLevel::LOOKUP_CUTOFFS && old.has_state_of(current) {
+            state.buffer_row(*view, slab, &scratch.bounds, frame.partition, row);
+        } else {
+            state.replay_buffer.forget(current.id);
+        }
+    }
     if !is_erased {
         for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
             let Some(translation) = translation.as_ref() else { continue };

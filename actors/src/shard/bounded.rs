@@ -27,6 +27,9 @@ use super::{EvictedRecord, RecordQuery, ScanProgress, Shard, StoredKey, StoredRo
 
 /// The maximum size of one eviction batch, whose pages are in memory twice until they are written.
 const EVICTED_BYTES_MAX: usize = 2 << 20;
+/// The replay buffers for lookups may use the memory limit divided by this, up to `REPLAY_BYTES_MAX`.
+const REPLAY_SHARE: usize = 32;
+const REPLAY_BYTES_MAX: usize = 256 << 20;
 
 /// Storage for evicted entities. Each record is written once, under an increasing number.
 ///
@@ -245,6 +248,9 @@ impl BoundedShard {
     /// # Errors
     /// The store failed. The shard must be rebuilt.
     pub fn enforce_limit(&mut self) -> io::Result<usize> {
+        let share = self.bound.as_ref().map_or(usize::MAX, |bound| bound.bytes / REPLAY_SHARE);
+        self.shard.limit_replay_buffers(share.min(REPLAY_BYTES_MAX));
+
         let mut bytes = self.shard.statistics().bytes();
         let Some(limit) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
 

@@ -15,6 +15,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{
@@ -37,6 +38,8 @@ pub(crate) struct PlanLayout {
     pub(crate) shapes: Vec<LadderShape>,
     /// Per shape: its view and its ladder index within the view.
     pub(crate) places: Vec<(ViewId, u16)>,
+    /// The indexes of the replayed views whose source has a `row_key`.
+    pub(crate) replayed_changes: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -51,6 +54,8 @@ pub(crate) struct ViewLayout {
     pub(crate) source: SourceId,
     /// The indexes of the view's ladders in [`PlanLayout::shapes`].
     pub(crate) ladders: Range<usize>,
+    /// Whether lookups read the view, so that it needs a replay buffer.
+    pub(crate) is_replayed: bool,
     pub(crate) max_age: Option<Span>,
     pub(crate) missing: MissingPolicy,
     pub(crate) features: Vec<FeatureLayout>,
@@ -132,6 +137,7 @@ impl PlanLayout {
         let mut views = Vec::new();
         let mut shapes = Vec::<LadderShape>::new();
         let mut places = Vec::new();
+        let mut replayed_changes = Vec::new();
         // `view_of_rows` returns each of `all_views` with its source, including the hidden views of a backfill.
         for (view, source) in (0..).map_while(|index| plan.view_of_rows(index)) {
             let first = shapes.len();
@@ -140,7 +146,15 @@ impl PlanLayout {
 
             let features =
                 view.features.iter().map(|feature| feature_layout(&plan, view, &shapes[first..], feature)).collect();
+            let is_served_aggregate = views.len() < plan.views.len() && view.table.is_none() && first < shapes.len();
+            let is_replayed = is_served_aggregate
+                && source.level >= FormatLevel::LOOKUP_CUTOFFS
+                && plan.derivations().is_looked_up(&view.name);
+            if is_replayed && source.has_row_key() {
+                replayed_changes.push(views.len());
+            }
             views.push(ViewLayout {
+                is_replayed,
                 id: view.id,
                 ids: if enabled(Mutation::G1IdsNotHandedOver) { view.id } else { view.ids() },
                 clock_floor: source.past.clock_floor,
@@ -154,7 +168,7 @@ impl PlanLayout {
                 derivations: DerivedEvaluators::new(view),
             });
         }
-        Self { plan, views, shapes, places }
+        Self { plan, views, shapes, places, replayed_changes }
     }
 
     /// The boundaries of every ladder at the T of its view's source.

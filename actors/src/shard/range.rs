@@ -34,6 +34,7 @@ use super::eviction::EvictedIndex;
 use super::hot_keys::HotKeyTracker;
 use super::layout::PlanLayout;
 use super::mark::PageMark;
+use super::replay_buffer::ReplayBuffer;
 use super::scan::{BaseStart, FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use super::slab::{PageSlab, SlabSlot};
 use crate::dedup::recent::RecentDuplicates;
@@ -87,6 +88,7 @@ pub(crate) struct RangeState {
     pub(crate) hot_keys: HotKeyTracker,
     /// Live rows that are buffered until a backfill catches up. Replicas may differ in this field too.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
+    pub(crate) replay_buffer: ReplayBuffer,
     /// For each generation and table source: the event time at which its first tombstone (deleted row) expires. An
     /// incremental snapshot cannot remove a page. So if a tombstone expires before a snapshot has stored it, the next
     /// snapshot must be a full one (docs/internals/protocols.md, section T, rule R9).
@@ -125,6 +127,7 @@ impl RangeState {
             scan: None,
             hot_keys: HotKeyTracker::default(),
             tails: BTreeMap::new(),
+            replay_buffer: ReplayBuffer::default(),
             deletions: BTreeMap::new(),
             swept_at: Vec::new(),
         }
@@ -186,7 +189,8 @@ impl RangeState {
     }
 
     pub(crate) fn index_bytes(&self) -> usize {
-        self.tables.iter().map(PageTable::allocation_size).sum::<usize>() + self.evicted.bytes() + self.ids.bytes()
+        let tables: usize = self.tables.iter().map(PageTable::allocation_size).sum();
+        tables + self.evicted.bytes() + self.ids.bytes() + self.replay_buffer.bytes()
     }
 
     /// The number of keys, counted once per view. A key may have a page in each ladder, so the fullest ladder is used.

@@ -33,6 +33,7 @@ use super::frontier::FrontierTable;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
 use super::lookahead::{PageAccess, PageLookahead};
 use super::lookup_marks::RangeDoubts;
+use super::lookup_replay::{AnsweringState, ReplayedRead};
 use super::range::find;
 use super::ranges::ShardRanges;
 use super::slab::PageSlab;
@@ -260,10 +261,22 @@ impl ShardReader<'_> {
             return Some(self.read_version(read, results, readings));
         }
 
+        let state = match as_of {
+            AsOf::Lookup(time) => {
+                self.ranges[range_index].state_for_lookup(view_layout, key, time, newest_events, t_max)
+            }
+            AsOf::At(_) | AsOf::Now { .. } => AnsweringState::Present,
+        };
+        if let AnsweringState::Replayed(time) = state {
+            let read = ReplayedRead { range: range_index, view, key: HashedKey { hash, key }, time };
+            return self.read_replayed(read, results, sent, readings);
+        }
+
         let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, newest_events, source.max_skew);
         // Both times are `None` if they are out of range.
-        let evaluation_time = resolve(requested, newest_events, t_max, source.slack);
+        let evaluation_time =
+            resolve(requested, newest_events, t_max, source.slack).filter(|_| state == AnsweringState::Present);
         // A feature that excludes the current event is evaluated one tick earlier.
         let tick_before = resolve(requested - Span::TICK, newest_events, t_max, source.slack);
 
@@ -630,6 +643,7 @@ fn with_age(mut reading: FeatureReading, is_too_old: bool) -> FeatureReading {
 fn nominal_time(as_of: AsOf) -> Timestamp {
     match as_of {
         AsOf::At(at) => at,
+        AsOf::Lookup(time) => time.at,
         AsOf::Now { clock } => clock,
     }
 }

@@ -177,6 +177,11 @@ impl PageSlab {
         &self.chunks[slot.chunk as usize][from..to]
     }
 
+    pub(crate) fn copy(&self, slot: SlabSlot) -> StandalonePage {
+        let heap = self.heaps.get(slot.heap as usize).cloned().unwrap_or_default();
+        StandalonePage { words: self.words(slot).to_vec(), heap }
+    }
+
     /// For changes that neither resize the page nor touch its heap data.
     #[inline]
     pub(crate) fn words_mut(&mut self, slot: SlabSlot) -> &mut [u64] {

@@ -62,7 +62,7 @@ impl ShardStatistics<'_> {
         self.window_results.iter().map(|results| results.merged_tiles).sum()
     }
 
-    /// The part of [`Self::bytes`] that cannot be evicted: the index and event ids.
+    /// The part of [`Self::bytes`] that cannot be evicted: the index, event ids and the replay buffers.
     #[must_use]
     pub fn index_bytes(&self) -> usize {
         self.ranges.iter().map(RangeState::index_bytes).sum()

@@ -131,6 +131,7 @@ impl Shard {
 
     fn switch_range_to(&mut self, range: RangeId, layout: Arc<PlanLayout>) {
         let Some(range_index) = self.ranges.find_range(range) else { return };
+        self.read_buffers.replay = None;
         // A running snapshot scan must capture the pages before they are converted.
         self.ranges[range_index].complete_scan(&mut self.slab);
         let state = &mut self.ranges[range_index];
@@ -159,6 +160,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     state.rows = vec![RowCounts::default(); new.views.len()];
     state.set_rows(rows);
 
+    state.replay_buffer.switch(&old, &new);
     // The hot keys may belong to a removed view.
     state.hot_keys = HotKeyTracker::default();
     // The tails are live rows that were buffered for a backfill.

@@ -114,6 +114,7 @@ impl ShardReader<'_> {
 
         let time = match as_of {
             AsOf::At(time) => time,
+            AsOf::Lookup(time) => time.at,
             AsOf::Now { clock } if table.is_dated => clock,
             // An undated table always shows its newest version, even if the loader's clock is ahead (trace T18 in
             // docs/internals/protocols.md).

@@ -30,6 +30,7 @@ use super::filter::KeyFilter;
 use super::history::TrainingHistoryError;
 use super::timeline::EventTimeline;
 use crate::shard::ViewReading;
+use crate::window::LookupTime;
 
 /// Which events count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +87,8 @@ pub(super) struct TrainingQuery {
 pub(super) enum InternedCutoff {
     /// No cutoff, in as-happened mode.
     Nothing,
+    /// In as-happened mode, the cutoff of a lookup for the changes of a source with `row_key`.
+    ChangedBy(Timestamp),
     At(Timestamp),
     /// Index into [`TrainingQueries::tokens`].
     Token(u32),
@@ -318,6 +321,16 @@ impl TrainingQueries {
         self.list.push(TrainingQuery { entity, as_of, cutoff, clock: Timestamp::MIN });
     }
 
+    /// Like [`Self::push`], for a lookup. The mode must be as-happened.
+    pub fn push_lookup(&mut self, view: usize, key: &[u8], time: LookupTime) {
+        self.push(view, key, time.at, &VisibilityCutoff::At(time.at));
+        if self.plan.sources.has_row_key(self.plan.views[view].source)
+            && let Some(query) = self.list.last_mut()
+        {
+            query.cutoff = InternedCutoff::ChangedBy(time.cutoff);
+        }
+    }
+
     /// Stores the token of a query for `view`, extends the scope by the token, and returns its index in `tokens`.
     #[inline]
     fn intern_token(&mut self, view: usize, token: &OffsetVector) -> u32 {
@@ -376,7 +389,7 @@ impl TrainingQueries {
         let mut clocks = QueryClocks::default();
         for (number, query) in (0..).zip(&self.list) {
             match query.cutoff {
-                InternedCutoff::Nothing => {}
+                InternedCutoff::Nothing | InternedCutoff::ChangedBy(_) => {}
                 InternedCutoff::At(time) => clocks.push_time(number, self.view_of(query).source, time),
                 InternedCutoff::Token(index) => {
                     let token = &self.tokens[index as usize];
@@ -473,7 +486,7 @@ impl TrainingQueries {
         // The last offset of a load has no record.
         let records_end = load_end.saturating_sub(1);
         match query.cutoff {
-            InternedCutoff::Nothing => false,
+            InternedCutoff::Nothing | InternedCutoff::ChangedBy(_) => false,
             InternedCutoff::At(time) => {
                 // An empty load has no record that could tell its time, and counts as complete at any time.
                 records_end == 0 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time)

@@ -11,8 +11,8 @@
 //! Such a sequence, which starts from an empty shard, is a *chain*. Rows cannot be taken back, so an entity needs
 //! several chains if two of its queries each see a row that the other does not.
 //!
-//! A query sees rows in one of two ways: *as happened*, by their event times (`VisibleRows::HappenedBefore`), or *as
-//! known*, by what the cluster had applied at the time of the query (the other variants).
+//! A query sees rows in one of two ways: *as happened*, by their event times, or *as known*, by what the cluster had
+//! applied at the time of the query.
 //!
 //! A bucket is replayed in three phases:
 //!
@@ -37,7 +37,7 @@ use super::duplicates::DuplicateRows;
 use super::queries::{QueryHandler, TrainingQueries};
 use super::result_batch::ResultBatch;
 use super::rows::{DuplicateRule, RowBuckets, RowChunk, RowLists, RowOrigin, row_bytes};
-use super::schedule::{QuerySlice, ReplaySchedule, ReplayStep, VisibleRows};
+use super::schedule::{QuerySlice, ReplaySchedule, ReplayStep};
 use crate::shard::{HashedKey, ResultSelection, Shard};
 use crate::window::AsOf;
 
@@ -319,7 +319,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
     #[inline]
     fn clock_for_rows(&self, step: ReplayStep, newest: Timestamp) -> Timestamp {
         let query = &self.queries.list[step.query as usize];
-        if matches!(step.visible, VisibleRows::HappenedBefore(_)) {
+        if step.visible.is_as_happened() {
             // The query sees rows by their event time, so the replay chooses the clock. A read fails if its time is too
             // far behind the clock. One tick before `as_of` is safe even for features that exclude the current event,
             // which are evaluated at that tick.
@@ -359,8 +359,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let ReplayShard { shard, selections, results } = self.shard;
         let entity = &self.queries.entities[query.entity as usize];
         let view = usize::from(entity.view);
-        let is_as_known = !matches!(visible, VisibleRows::HappenedBefore(_));
-        if is_as_known {
+        if !visible.is_as_happened() {
             // The read needs the clock that the cluster had. Without rows, this call only advances the shard's clock.
             shard.apply_admitted(view, query.clock, std::iter::empty());
         }

@@ -26,6 +26,7 @@ use super::clocks::PartitionCutoff;
 use super::filter::KeyFilter;
 use super::queries::{InternedCutoff, TrainingQueries};
 use super::rows::RowOrigin;
+use crate::window::LookupTime;
 
 /// Selects one of `count` equal shares of each chain, for one thread. The rows of earlier shares are applied without
 /// evaluating their queries.
@@ -40,10 +41,18 @@ pub(super) struct QuerySlice {
 pub(super) enum VisibleRows {
     /// The rows with an earlier event time.
     HappenedBefore(Timestamp),
+    /// The additions and retractions that a lookup sees in a source with `row_key`.
+    Changes(LookupTime),
     /// The rows that the cluster had made visible by this time.
     AppliedBy(Timestamp),
     /// The index of a token, and the evaluation time, by which the rows of an import are visible.
     Token(u32, Timestamp),
+}
+
+impl VisibleRows {
+    pub(super) fn is_as_happened(self) -> bool {
+        matches!(self, Self::HappenedBefore(_) | Self::Changes(_))
+    }
 }
 
 /// What a query sees, and its index in `TrainingQueries::list`.
@@ -99,23 +108,30 @@ impl<'a> ReplaySchedule<'a> {
     }
 
     /// Adds the chains for the sorted queries of one entity. Times are totally ordered, so each variant of
-    /// `VisibleRows` with only a time forms one chain. Tokens are partially ordered, and may need several.
+    /// `VisibleRows` with only a time forms one chain. Tokens and lookups are partially ordered, and may need several.
     fn add_chains(&mut self, sorted: &mut [QueryVisibility], slice: QuerySlice) {
         for same_variant in
             sorted.chunk_by_mut(|one, other| std::mem::discriminant(&one.0) == std::mem::discriminant(&other.0))
         {
-            if matches!(same_variant[0].0, VisibleRows::Token(..)) {
-                for chain in self.token_chains(same_variant) {
-                    self.add_chain(&chain, slice);
+            let chains = match same_variant[0].0 {
+                VisibleRows::Token(..) => self.token_chains(same_variant),
+                VisibleRows::Changes(_) => first_fit_chains(same_variant, is_later_lookup),
+                VisibleRows::HappenedBefore(_) | VisibleRows::AppliedBy(_) => {
+                    self.add_chain(same_variant, slice);
+                    continue;
                 }
-            } else {
-                self.add_chain(same_variant, slice);
+            };
+            for chain in chains {
+                self.add_chain(&chain, slice);
             }
         }
     }
 
     fn visible_rows(&self, number: u32) -> VisibleRows {
         let query = &self.queries.list[number as usize];
+        if let InternedCutoff::ChangedBy(cutoff) = query.cutoff {
+            return VisibleRows::Changes(LookupTime { at: query.as_of, cutoff });
+        }
         let is_table = self.queries.view_of(query).table.is_some();
         let source = self.queries.source_of(query);
 
@@ -138,7 +154,6 @@ impl<'a> ReplaySchedule<'a> {
         }
     }
 
-    /// Puts each query into the first chain that it can continue.
     fn token_chains(&self, queries: &mut [QueryVisibility]) -> Vec<Vec<QueryVisibility>> {
         let view = self.queries.view_of(&self.queries.list[queries[0].1 as usize]);
         let has_import = self.queries.plan.source_of(view).past.import.is_some();
@@ -159,21 +174,13 @@ impl<'a> ReplaySchedule<'a> {
             (token.0.values().map(|next| u128::from(*next)).sum::<u128>(), as_of)
         });
 
-        let mut chains: Vec<Vec<QueryVisibility>> = Vec::new();
-        for query in queries.iter() {
-            let (token, as_of) = limits_of(query);
-            let can_follow = |previous: &QueryVisibility| {
-                let (previous_token, previous_as_of) = limits_of(previous);
-                // A limit on the imported rows by time cannot be compared with one by offset.
-                let is_comparable = previous_as_of.is_some() == as_of.is_some();
-                is_comparable && previous_as_of <= as_of && token.covers(previous_token)
-            };
-            match chains.iter_mut().find(|chain| chain.last().is_some_and(can_follow)) {
-                Some(chain) => chain.push(*query),
-                None => chains.push(vec![*query]),
-            }
-        }
-        chains
+        first_fit_chains(queries, |previous, next| {
+            let (previous_token, previous_as_of) = limits_of(previous);
+            let (token, as_of) = limits_of(next);
+            // A limit on the imported rows by time cannot be compared with one by offset.
+            let is_comparable = previous_as_of.is_some() == as_of.is_some();
+            is_comparable && previous_as_of <= as_of && token.covers(previous_token)
+        })
     }
 
     fn add_chain(&mut self, chain: &[QueryVisibility], QuerySlice { number, count }: QuerySlice) {
@@ -198,11 +205,13 @@ impl<'a> ReplaySchedule<'a> {
         // below is `ts < time`, so a tick (one microsecond) is subtracted to make the change visible at exactly
         // `applied_at`.
         let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
+        let event_time = row.head.ts;
         let offset = row.head.place.offset();
 
         let sees = move |step: &ReplayStep| {
             let cutoff = match step.visible {
                 VisibleRows::HappenedBefore(time) => return ts < time,
+                VisibleRows::Changes(time) => return time.sees(event_time, origin.applied_at),
                 VisibleRows::AppliedBy(time) => PartitionCutoff::AppliedBy(time),
                 VisibleRows::Token(token, as_of) => {
                     super::queries::token_cutoff(&self.queries.tokens[token as usize], as_of, origin.partition)
@@ -224,5 +233,27 @@ impl<'a> ReplaySchedule<'a> {
         let hash = KeyFilter::hash(view, key_hash);
         self.entities
             .find(hash, |other| other.hash == hash && self.queries.entities[other.entity as usize].is(view, key))
+    }
+}
+
+/// Puts each query into the first chain whose last query it can follow.
+fn first_fit_chains(
+    queries: &[QueryVisibility],
+    can_follow: impl Fn(&QueryVisibility, &QueryVisibility) -> bool,
+) -> Vec<Vec<QueryVisibility>> {
+    let mut chains: Vec<Vec<QueryVisibility>> = Vec::new();
+    for query in queries {
+        match chains.iter_mut().find(|chain| chain.last().is_some_and(|previous| can_follow(previous, query))) {
+            Some(chain) => chain.push(*query),
+            None => chains.push(vec![*query]),
+        }
+    }
+    chains
+}
+
+fn is_later_lookup(previous: &QueryVisibility, next: &QueryVisibility) -> bool {
+    match (previous.0, next.0) {
+        (VisibleRows::Changes(previous), VisibleRows::Changes(next)) => next.includes(previous),
+        _ => unreachable!("all are lookups"),
     }
 }

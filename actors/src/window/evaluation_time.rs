@@ -15,6 +15,45 @@ pub enum AsOf {
         /// The clock, read once per request.
         clock: Timestamp,
     },
+    /// Like `At`, for the lookup of a derived source. From format level 5 on.
+    Lookup(LookupTime),
+}
+
+/// What a lookup sees (`docs/internals/protocols.md`, section L, rule R5). Live lookups and training sets share this
+/// definition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LookupTime {
+    /// The time at which windows are evaluated.
+    pub at: Timestamp,
+    /// The time of the last visible change of a source with `row_key`. Never before `at`.
+    pub cutoff: Timestamp,
+}
+
+impl LookupTime {
+    /// A lookup without a later cutoff.
+    #[must_use]
+    pub fn at(at: Timestamp) -> Self {
+        Self { at, cutoff: at }
+    }
+
+    /// Whether the lookup sees a row with this event time, which was added or retracted at `version_time`.
+    #[must_use]
+    pub fn sees(self, event_time: Timestamp, version_time: Timestamp) -> bool {
+        event_time < self.at && version_time <= self.cutoff
+    }
+
+    /// Whether this lookup sees every row that `other` sees.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        other.at <= self.at && other.cutoff <= self.cutoff
+    }
+}
+
+impl AsOf {
+    #[must_use]
+    pub fn lookup(self) -> Option<LookupTime> {
+        if let Self::Lookup(time) = self { Some(time) } else { None }
+    }
 }
 
 /// The effective evaluation time of a read.
@@ -39,7 +78,7 @@ pub struct NewestEvents {
 #[must_use]
 pub fn requested_time(as_of: AsOf, seen: NewestEvents, max_skew: Span) -> Timestamp {
     match (as_of, seen.newest) {
-        (AsOf::At(at), _) => at,
+        (AsOf::At(at) | AsOf::Lookup(LookupTime { at, .. }), _) => at,
         (AsOf::Now { clock }, Some(newest)) if newest <= clock + max_skew => clock.max(newest + Span::TICK),
         (AsOf::Now { clock }, _) => clock,
     }

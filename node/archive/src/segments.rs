@@ -206,6 +206,11 @@ impl SegmentLog {
         self.known.lock().last.clone()
     }
 
+    /// Reads a part of the last head, without copying the rest.
+    pub fn of_last<T>(&self, read: impl FnOnce(&SegmentHead) -> T) -> T {
+        read(&self.known.lock().last)
+    }
+
     pub fn end(&self) -> Offset {
         self.known.lock().last.end
     }

@@ -14,8 +14,9 @@ use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
 use featuregrid_actors::tables::CurrentRows;
 use featuregrid_actors::training::{
-    QueryHandler, ResultBatch, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
+    QueryHandler, ResultBatch, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
 };
+use featuregrid_actors::window::LookupTime;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
@@ -97,6 +98,8 @@ pub(crate) struct EntityReadings {
     pub(crate) view: usize,
     pub(crate) key: Vec<u8>,
     pub(crate) as_of: Timestamp,
+    /// The time of the last visible change of a source with `row_key`.
+    cutoff: Timestamp,
     /// The request values of the read.
     pub(crate) sent: TypedRequestColumns,
     /// Whether the window edges of the read were exact.
@@ -198,8 +201,15 @@ impl<'c> CaseReplay<'c> {
 
     fn read_entity(&self, read: &CaseRead<'_>, view: usize, key: Vec<u8>) -> Result<EntityReadings, CaseMistake> {
         let sent = read.request_values(self.plan, view)?;
-        let mut entity =
-            EntityReadings { view, key, as_of: read.as_of, sent, edge: EdgePrecision::Exact, readings: Vec::new() };
+        let mut entity = EntityReadings {
+            view,
+            key,
+            as_of: read.as_of,
+            cutoff: read.as_of,
+            sent,
+            edge: EdgePrecision::Exact,
+            readings: Vec::new(),
+        };
         self.compute(&mut entity).map_err(|error| CaseMistake::new(read.at, error))?;
         Ok(entity)
     }
@@ -207,7 +217,7 @@ impl<'c> CaseReplay<'c> {
     /// Fills in the readings of `entity`, by computing a training set with a single query.
     fn compute(&self, entity: &mut EntityReadings) -> Result<(), TrainingHistoryError> {
         let mut queries = TrainingQueries::new(Arc::clone(self.plan), TrainingMode::AsHappened);
-        queries.push(entity.view, &entity.key, entity.as_of, &VisibilityCutoff::At(entity.as_of));
+        queries.push_lookup(entity.view, &entity.key, LookupTime { at: entity.as_of, cutoff: entity.cutoff });
 
         let mut history = TrainingHistory::in_memory(&queries, ROW_BYTES_MAX);
         for record in self.records_of(entity.view) {

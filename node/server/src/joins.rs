@@ -271,8 +271,7 @@ impl ReadConditions<'_> {
     }
 
     fn time(&self, row: usize) -> Timestamp {
-        let (AsOf::At(time) | AsOf::Now { clock: time }) = self.times[row];
-        time
+        self.times[row].nominal_time()
     }
 
     /// An answer without readings. Every answer must name a key range, so this one takes that of the row's first read.

@@ -402,6 +402,12 @@ impl ReadRouter {
         // Sort by shard, then by the high bits of the hash, which determine the range. Both are packed into one
         // integer, which sorts without branches.
         order.sort_unstable_by_key(|placed| ((placed.shard as u64) << 32) | (placed.hash.0 >> 32));
+        // A shard replays a burst only one time if the lookups of its key come in order of time.
+        if read.entities.iter().any(|entity| entity.as_of.lookup().is_some()) {
+            for same_key in order.chunk_by_mut(|one, next| one.hash == next.hash) {
+                same_key.sort_unstable_by_key(|placed| read.entities[placed.entity].as_of.lookup());
+            }
+        }
 
         order.chunk_by(|one, next| one.shard == next.shard).map(|group| ShardItems::of_group(group, views)).collect()
     }

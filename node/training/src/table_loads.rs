@@ -16,7 +16,7 @@ use featuregrid_archive::HistoryReader;
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::table_log::SegmentHead;
+use featuregrid_protocol::table_log::{KnownVersions, SegmentHead};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +80,10 @@ impl TableLoads {
         self.0.iter().filter(|(id, _)| has_dated_files(**id)).map(|(id, head)| (*id, head.load_time)).collect()
     }
 
+    pub(crate) fn known_versions(&self, table: SourceId) -> Option<KnownVersions> {
+        self.0.get(&table)?.cursor.known_versions()
+    }
+
     pub(crate) fn expired_until(&self, table: SourceId) -> Option<Timestamp> {
         self.0.get(&table)?.cursor.expired_until
     }
@@ -137,13 +141,13 @@ impl TableLoads {
                 findings.unversioned.0.insert((source.name.clone(), from), rows);
             }
 
-            // An undated table cannot tell which values it had before its first load.
+            // An undated table cannot tell which values it had before the oldest version of its first load.
             let is_undated = !source.has_own_times();
             if is_undated
-                && let Some(load) = cursor.first_load
-                && let Some(rows) = rows_until(load.time)
+                && let Some(known) = cursor.known_versions()
+                && let Some(rows) = rows_until(known.from)
             {
-                findings.early.insert((source.name.clone(), load.time), rows);
+                findings.early.insert((source.name.clone(), known.first_load), rows);
             }
         }
         findings

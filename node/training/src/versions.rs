@@ -18,6 +18,7 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{DerivedPast, EarlierFormat, FeaturePlan, Plan, SourcePast, SourcePlan, ViewPlan};
+use featuregrid_protocol::table_log::KnownVersions;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -159,6 +160,7 @@ struct StoredSourcePast {
     first_load_end: Option<Offset>,
     /// The time of the first load of a source with `row_key`.
     versions_from: Timestamp,
+    known_versions: Option<KnownVersions>,
     /// The backfills that loaded records into a table, but whose definitions are not served.
     unserved_stages: BTreeSet<ControlIndex>,
     /// The end of each partition at the cluster's first start.
@@ -192,6 +194,7 @@ impl StoredPast {
                     newest_deleted: served.past.newest_deleted,
                     first_load_end: loads.first_load_end(id),
                     versions_from: loads.versions_from(plan, id),
+                    known_versions: loads.known_versions(id),
                     unserved_stages: served.past.unserved_stages.clone(),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
                     earlier_formats: if is_as_served { history.earlier_formats(served_id) } else { Vec::new() },
@@ -245,6 +248,7 @@ impl StoredPast {
                 newest_deleted,
                 first_load_end,
                 versions_from,
+                known_versions,
                 unserved_stages,
                 backlog_ends,
                 earlier_formats,
@@ -256,6 +260,7 @@ impl StoredPast {
                 newest_deleted,
                 first_load_end,
                 versions_from,
+                known_versions,
                 unserved_stages,
                 backlog_ends,
                 earlier_formats,

@@ -95,6 +95,8 @@ impl FormatLevel {
     /// A table's loader copies all versions in its first load, stores every move of its position, and remembers what
     /// has happened to its topic.
     pub const TOPIC_LEDGERS: Self = Self::FIVE;
+    /// Changing rows carry the time of their change, and a lookup can ask for the state at a cutoff.
+    pub const LOOKUP_CUTOFFS: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.
     pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;
 }

@@ -54,6 +54,8 @@ pub struct LookupPlan {
     pub request: BTreeMap<String, Expression>,
     /// After how long a lookup that finds nothing is repeated.
     pub wait: Span,
+    /// Whether an event from before a table's known versions gets the row of the table's first load.
+    pub backdate: bool,
 }
 
 /// A result of a lookup that a field or a key uses.
@@ -180,6 +182,13 @@ impl SourcePlan {
 }
 
 impl ViewPlan {
+    /// Whether another version of this view has the same rows, and aggregates them in the same ladders.
+    #[must_use]
+    pub fn has_state_of(&self, other: &Self) -> bool {
+        let measure_ids = self.measures.iter().map(|measure| measure.id);
+        self.ladders == other.ladders && measure_ids.eq(other.measures.iter().map(|measure| measure.id))
+    }
+
     #[must_use]
     pub fn uses_lookups(&self) -> bool {
         self.measures.iter().any(|measure| measure.marks.is_some())
@@ -290,6 +299,14 @@ impl<'p> DerivationGraph<'p> {
             .into_iter()
             .flat_map(|derived| &derived.lookups)
             .filter_map(|lookup| self.plan.view(&lookup.view))
+    }
+
+    /// Whether a loader looks up this view, under the definitions in force or those of a running backfill.
+    #[must_use]
+    pub fn is_looked_up(self, view: &str) -> bool {
+        let definitions_of = |source| self.declaring(source).filter_map(move |plan| plan.sources.derived(source));
+        let mut lookups = self.plan.sources.ids().flat_map(definitions_of).flat_map(|derived| &derived.lookups);
+        lookups.any(|lookup| lookup.view == view)
     }
 
     /// The view of an input, and the index of its result.

@@ -17,7 +17,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
 use crate::mutations::{Mutation, enabled};
-
+use crate::table_log::KnownVersions;
 use crate::time::{Span, Timestamp};
 
 /// The facts about a source that do not follow from its current definition.
@@ -43,6 +43,8 @@ pub struct SourcePast {
     pub first_load_end: Option<Offset>,
     /// Training sets only: the time of the first load of a source with `row_key`. Earlier row versions are unknown.
     pub versions_from: Timestamp,
+    /// Training sets only: the times for which the history of a table has the versions of its rows.
+    pub known_versions: Option<KnownVersions>,
     /// Training sets only: the end of each partition at the first start. Earlier events likewise count as visible from
     /// their event time.
     pub backlog_ends: BTreeMap<u32, Offset>,
@@ -73,6 +75,7 @@ impl Default for SourcePast {
             was_removed: false,
             unserved_stages: BTreeSet::new(),
             first_load_end: None,
+            known_versions: None,
             versions_from: Timestamp::MIN,
             backlog_ends: BTreeMap::new(),
             derived: DerivedPast::default(),

@@ -62,8 +62,13 @@ impl OrderWorld {
         let end = (from + self.run.random.below(2 * (head.end - from))).min(head.end);
         self.follow(replica, ORDERS, end);
         // A read folds its page, so many steps have none.
-        if head.cursor.first_load.is_some_and(|load| load.end <= end) && self.run.random.chance(500) {
+        if let Some(first_load) = head.cursor.first_load.filter(|load| load.end <= end)
+            && self.run.random.chance(500)
+        {
             self.check_reads(replica, end)?;
+            if self.run.random.chance(300) {
+                self.check_lookups(replica, end, first_load.time)?;
+            }
         }
         if self.plan.backfill().is_none() && self.run.random.chance(30) { self.check_states() } else { Ok(()) }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
+use featuregrid_actors::window::LookupTime;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -19,7 +20,7 @@ use crate::loaders::{LoaderWorld, records};
 use crate::report::CheckResult;
 
 /// The past times in one training set.
-const TIMES: usize = 12;
+const TIMES: usize = 20;
 
 #[derive(Clone, Copy, Debug)]
 enum TrainingInput {
@@ -77,10 +78,16 @@ impl OrderWorld {
         let mut queries = TrainingQueries::new(plan, TrainingMode::AsHappened);
         let mut wanted = Vec::new();
         for _ in 0..TIMES {
-            let as_of = self.draw_time(&versions).max(start);
-            let mut reference = ReferenceOrders::new(&self.reference_plan, versions.current(|it| it.since <= as_of));
+            let cutoff = self.draw_time(&versions).max(start);
+            let is_lookup = self.run.random.chance(400);
+            let as_of = if is_lookup { cutoff - self.draw_delay() } else { cutoff };
+            let mut reference = ReferenceOrders::new(&self.reference_plan, versions.current(|it| it.since <= cutoff));
             for query in self.draw_queries(as_of) {
-                queries.push(query.view, &query.key, as_of, &VisibilityCutoff::At(as_of));
+                if is_lookup {
+                    queries.push_lookup(query.view, &query.key, LookupTime { at: as_of, cutoff });
+                } else {
+                    queries.push(query.view, &query.key, as_of, &VisibilityCutoff::At(as_of));
+                }
                 wanted.push((reference.read(&self.plan.views[query.view].name, &query.key, as_of), query));
             }
         }

@@ -22,6 +22,11 @@ sources:
     event_timestamp: ts
     max_skew: 30s
     slack: 2m
+  payments: { kafka: { topic: payments }, format: json, fields: { customer: customer, shop: shop }, event_timestamp: ts } # rows
+  scored: # rows
+    from: payments # rows
+    with: { a: bought, b: recent, c: sold, d: trend } # rows
+    fields: { open: a.open_1h, earned: b.earned_1m, spread: c.spread, pace: d.orders } # rows
 feature_views:
   bought:
     entity: customer

@@ -85,6 +85,14 @@ impl DerivedWorld {
         self.propose(self.control.served.toggled(part), BackfillRequest::default())
     }
 
+    pub(super) fn refill_all(&mut self) -> CheckResult {
+        let plan = self.plan();
+        let mut request = BackfillRequest::default();
+        request.fill.refill =
+            plan.derivations().derived_sources().iter().map(|id| plan.sources[*id].name.clone()).collect();
+        self.propose(self.control.served.clone(), request)
+    }
+
     pub(super) fn due_repairs(&self) -> Vec<(SourceId, DueRepair)> {
         let due = |source| {
             let heads: BTreeMap<_, _> = partitions(source).map(|it| (it, self.head(it))).collect();

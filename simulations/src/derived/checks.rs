@@ -128,7 +128,7 @@ impl DerivedWorld {
         let count = |name| self.report.marks.get(name).copied().unwrap_or(0);
         if count("segments") >= 20
             && count("exact_values") >= 200
-            && count("fills") > 0
+            && count("refilled_lookups") >= 500
             && !self.report.faults.is_empty()
         {
             return Ok(());

@@ -8,7 +8,7 @@ use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
-    HistoryFacts, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
+    HistoryFacts, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
 };
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::derived::RecordLookups;
@@ -128,7 +128,7 @@ impl DerivedWorld {
                     evaluator.next_read(event, lookup, WAIT).zip(evaluator.selection(lookup))
                 {
                     let Some(time) = read.time else { unreachable!("a fill has no present") };
-                    queries.push(selection.view, &read.key, time, &VisibilityCutoff::At(time));
+                    queries.push_lookup(selection.view, &read.key, time);
                     sources.insert(evaluator.readable().views[selection.view].source);
                     reads.push((at, lookup, selection));
                 }

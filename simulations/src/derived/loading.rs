@@ -6,7 +6,6 @@ use std::sync::Arc;
 use featuregrid_actors::derived::DerivedLoader;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{ResultSelection, ViewReading};
-use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::derived::RecordLookups;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::OffsetVector;
@@ -86,7 +85,7 @@ impl DerivedWorld {
 
     /// Returns false if a read needs offsets that a log does not have yet.
     fn answer_reads(&mut self, node: usize, round: &SimLookupRound, loader: &mut DerivedLoader) -> bool {
-        let present = AsOf::Now { clock: self.now };
+        let plan = Arc::clone(loader.plan());
         loop {
             let batches = loader.due_reads(round.began);
             if batches.is_empty() {
@@ -99,7 +98,7 @@ impl DerivedWorld {
                 }
                 self.catch_up(node, &at_least);
                 let answers = batch.reads.iter().map(|read| {
-                    let as_of = read.time.map_or(present, AsOf::At);
+                    let as_of = read.as_of(&plan, &plan.views[batch.selection.view], self.now);
                     select(self.nodes[node].read(batch.selection.view, &read.key, as_of), &batch.selection)
                 });
                 loader.accept(batch, answers);

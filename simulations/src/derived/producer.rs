@@ -44,6 +44,16 @@ impl DerivedWorld {
         }
     }
 
+    /// Appends more purchases of one user than a page stores individually.
+    pub(super) fn produce_burst(&mut self) {
+        let user = Some(self.random.below(KEYS));
+        for _ in 0..100 {
+            self.now = self.now + self.draw_span(Span::millis(30));
+            let drawn = self.draw_payment();
+            self.pay(SimPayment { time: self.now, user, amount: drawn.amount.abs(), ..drawn });
+        }
+    }
+
     fn draw_span(&mut self, most: Span) -> Span {
         Span::millis(self.random.between(1, most.0 / 1000))
     }

@@ -5,9 +5,9 @@ import pytest
 from forms import sizes
 from servers import result_of
 
-MARKS = "database_snapshots repeats backfills evictions rounded not_found"
+MARKS = "database_snapshots repeats backfills evictions rounded not_found exact_lookups"
 MUTATIONS = """u1_trusts_repeat u2_stale_record u3_retracts_future u4_retracts_at_new_time u5_unfolded_tile
-u6_drops_empty_page u8_keeps_columns u9_by_event_time"""
+u6_drops_empty_page u8_keeps_columns u9_by_event_time l17_sees_later_change"""
 
 
 @pytest.mark.quick

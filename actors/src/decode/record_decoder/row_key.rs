@@ -17,6 +17,7 @@
 //! In the table log, a record's log timestamp is its *load time*. `Mutation` branches are deliberate bugs that only
 //! tests enable.
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ROW_RECORD_BYTES_MAX;
@@ -216,6 +217,9 @@ impl ChangeClassifier<'_> {
         let added = if record.payload.is_some() { Some(self.add_row(event)) } else { None };
         // The first load may have backdated the row, in which case a header has the time.
         let since = record.headers.first_timestamp().unwrap_or(record.log_timestamp);
+        if self.reader.source_plan().level >= FormatLevel::LOOKUP_CUTOFFS {
+            self.chunk.open.rows.set_version_time(rows_before, since);
+        }
         let row = ChangedRow { key: key.to_vec(), is_deleted: added.is_none(), since, is_linked: true };
         self.store_record(record, &row);
         self.row_key.changed_row = Some(row);

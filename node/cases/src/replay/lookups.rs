@@ -9,6 +9,7 @@ use std::sync::Arc;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::derived::{EventLookups, LookupEvaluator, LookupRead};
 use featuregrid_actors::training::TrainingHistoryError;
+use featuregrid_actors::window::LookupTime;
 use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::LOOKUP_WAIT_MAX;
@@ -83,9 +84,9 @@ impl CaseReplay<'_> {
                 let view_name = &evaluator.readable().views[selection.view].name;
                 let Some(view) = self.plan.view_index(view_name) else { break };
 
-                let as_of = time.unwrap_or(event.time());
+                let LookupTime { at: as_of, cutoff } = time.unwrap_or(LookupTime::at(event.time()));
                 let mut entity =
-                    EntityReadings { view, key, as_of, sent, edge: EdgePrecision::Exact, readings: Vec::new() };
+                    EntityReadings { view, key, as_of, cutoff, sent, edge: EdgePrecision::Exact, readings: Vec::new() };
                 self.compute(&mut entity)?;
 
                 let readings = selection.results.iter().map(|result| entity.readings[*result].clone());

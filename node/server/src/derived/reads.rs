@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::derived::{DerivedLoader, LookupBatch, LookupRead};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{ViewAnswer, ViewReading};
-use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -73,8 +72,12 @@ impl LookupRound {
             for pair in batches.chunks(2) {
                 let results = join_all(pair.iter().map(|batch| read(&node.services, plan, batch, &self.ends))).await;
                 for (batch, answers) in pair.iter().zip(results) {
-                    let view = &plan.views[batch.selection.view].name;
-                    loader.accept(batch, answers.map_err(|error| classify(view, &error))?);
+                    let view = &plan.views[batch.selection.view];
+                    if plan.sources.has_table_log(view.source) {
+                        let log = node.services.segment_logs.of(view.source);
+                        loader.set_known_versions(batch, log.of_last(|head| head.cursor.known_versions()));
+                    }
+                    loader.accept(batch, answers.map_err(|error| classify(&view.name, &error))?);
                 }
             }
         }
@@ -170,10 +173,10 @@ async fn read(
     batch: &LookupBatch,
     ends: &OffsetVector,
 ) -> Result<Vec<ViewReading>, ReadError> {
-    let present = AsOf::Now { clock: clock::wall() };
-    let entity =
-        |read: &LookupRead| EntityLookup { key: read.key[..].into(), as_of: read.time.map_or(present, AsOf::At) };
-    let request_fields = 0..plan.views[batch.selection.view].request.len();
+    let now = clock::wall();
+    let view = &plan.views[batch.selection.view];
+    let entity = |read: &LookupRead| EntityLookup { key: read.key[..].into(), as_of: read.as_of(plan, view, now) };
+    let request_fields = 0..view.request.len();
 
     let mut answers = Vec::with_capacity(batch.reads.len());
     let mut chunk_size = batch.reads.len();

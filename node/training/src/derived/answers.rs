@@ -15,8 +15,9 @@ use anyhow::bail;
 use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
 use featuregrid_actors::training::{
     KeyBuckets, KeyFilter, QueryHandler, QueryScope, ResultBatch, RowBuckets, TrainingHistory, TrainingMode,
-    TrainingQueries, TrainingReplay, VisibilityCutoff,
+    TrainingQueries, TrainingReplay,
 };
+use featuregrid_actors::window::LookupTime;
 use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::LOOKUP_WAIT_MAX;
@@ -48,6 +49,8 @@ pub(super) struct PastAnswers<'a> {
     events: usize,
     /// For each lookup, the number of events for which it has found nothing.
     missed: BTreeMap<usize, usize>,
+    /// For each lookup, the number of events that got the row of the table's first load.
+    backdated: BTreeMap<usize, usize>,
 }
 
 struct DecodedSources {
@@ -75,7 +78,7 @@ pub(crate) struct PastRead {
     /// Index into [`LookupEvaluator::readable`].
     view: usize,
     pub(crate) key: Vec<u8>,
-    time: Timestamp,
+    time: LookupTime,
     /// The request values, for on-demand features.
     sent: TypedRequestColumns,
 }
@@ -93,7 +96,7 @@ type TakeAnswers<'t> = dyn Fn(&mut dyn Iterator<Item = (usize, PastAnswer)>) + S
 
 impl<'a> PastAnswers<'a> {
     pub(super) fn new(sources: LookupSources<'a>, source: SourceId) -> Self {
-        Self { sources, source, decoded: None, events: 0, missed: BTreeMap::new() }
+        Self { sources, source, decoded: None, events: 0, missed: BTreeMap::new(), backdated: BTreeMap::new() }
     }
 
     /// Answers all lookups of a batch of events.
@@ -129,6 +132,8 @@ impl<'a> PastAnswers<'a> {
         self.events += events.len();
         for lookup in evaluator.lookups() {
             *self.missed.entry(lookup).or_default() += events.iter().filter(|event| event.has_missed(lookup)).count();
+            *self.backdated.entry(lookup).or_default() +=
+                events.iter().filter(|event| event.is_backdated(lookup)).count();
         }
         facts.settle(events);
         Ok(())
@@ -188,7 +193,20 @@ impl<'a> PastAnswers<'a> {
         }
     }
 
+    fn warn_of_backdated_rows(&self, prepared: &mut PreparedLookups) {
+        let source = &self.sources.plan.sources[self.source];
+        let lookups = source.derived().into_iter().flat_map(|derived| &derived.lookups);
+        for (lookup, events) in lookups.zip(self.backdated.values()).filter(|(_, events)| **events > 0) {
+            let warning = format!(
+                "{events} events are older than the versions in the topic of `{}`, so lookup `{}` gave them the rows of its first load, with the flag `inexact_input`; if those rows did not exist yet, set `backdate: false`",
+                lookup.view, lookup.name
+            );
+            prepared.warnings.insert(warning, format!("source `{}`", source.name));
+        }
+    }
+
     pub(super) fn report(self, prepared: &mut PreparedLookups) {
+        self.warn_of_backdated_rows(prepared);
         if let Some(decoded) = self.decoded {
             decoded.facts.report(prepared);
         }
@@ -304,14 +322,20 @@ impl PastRead {
         // All past rows have arrived, so act as if the lookup had already waited as long as it may.
         let read = evaluator.next_read(event, lookup, LOOKUP_WAIT_MAX)?;
         let view = evaluator.selection(lookup)?.view;
-        Some(Self { lookup, view, key: read.key, time: read.time.unwrap_or(event.time()), sent: read.sent })
+        Some(Self {
+            lookup,
+            view,
+            key: read.key,
+            time: read.time.unwrap_or(LookupTime::at(event.time())),
+            sent: read.sent,
+        })
     }
 }
 
 fn queries_of(evaluator: &LookupEvaluator, reads: &[PastRead]) -> TrainingQueries {
     let mut queries = TrainingQueries::new(Arc::clone(evaluator.readable()), TrainingMode::AsHappened);
     for read in reads {
-        queries.push(read.view, &read.key, read.time, &VisibilityCutoff::At(read.time));
+        queries.push_lookup(read.view, &read.key, read.time);
     }
     queries
 }

@@ -108,7 +108,8 @@ pub(super) fn lookup_id(
     let request: String =
         request.iter().map(|(name, value)| text(name) + &text(&expression_text(value, fields))).collect();
     let read = rows(&lookup.view, &key, None, fields);
-    LookupId(xxh3_64(format!("lookup {read} wait {} {} {request}", lookup.wait.0, text(meaning)).as_bytes()))
+    let backdate = if lookup.backdate { "" } else { " without backdating" };
+    LookupId(xxh3_64(format!("lookup {read} wait {}{backdate} {} {request}", lookup.wait.0, text(meaning)).as_bytes()))
 }
 
 /// Prefixes a text with its length: `user` becomes `4:user`.

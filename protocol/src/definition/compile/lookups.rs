@@ -175,7 +175,12 @@ impl LookupResolver<'_, '_> {
             key: self.key(&draft.join, view)?,
             request: BTreeMap::new(),
             wait: draft.wait.unwrap_or(if follows_topic { TOPIC_WAIT } else { Span(0) }),
+            backdate: draft.backdate.unwrap_or(true),
         };
+        if draft.backdate.is_some() && (!follows_topic || source.has_own_times()) {
+            let advice = "only applies to a table from a topic without `timestamp`; remove it";
+            self.errors.add(*at, format!("lookup {}: `backdate` {advice}", quoted(name)));
+        }
 
         let mut uses = self.uses.clone();
         uses.retain(|used| used.value.split_once('.').is_some_and(|(prefix, _)| prefix == name));

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use super::joined::{self, JoinDraft};
 use super::{SourceDraft, SourceKindDraft, joined_expression};
-use crate::definition::shape::{SectionKeys, YamlSection, check_name, duration, reject, with_metadata};
+use crate::definition::shape::{SectionKeys, YamlSection, check_name, duration, reject, truth, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
@@ -35,7 +35,7 @@ pub(super) const DERIVED_SOURCE: SectionKeys = SectionKeys {
         ("where", "is not a key of a source; move it to its feature views"),
     ],
 };
-pub(super) const LOOKUP: SectionKeys = SectionKeys { known: &["view", "key", "wait"], unsupported: &[] };
+pub(super) const LOOKUP: SectionKeys = SectionKeys { known: &["view", "key", "wait", "backdate"], unsupported: &[] };
 pub(super) const FIELD: SectionKeys = SectionKeys {
     known: &["expr"],
     unsupported: &[
@@ -65,6 +65,7 @@ pub(in crate::definition) struct LookupDraft {
     pub(in crate::definition) join: JoinDraft,
     /// How long a lookup that finds nothing is retried; `None` for the default, which depends on the view.
     pub(in crate::definition) wait: Option<Span>,
+    pub(in crate::definition) backdate: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -130,10 +131,17 @@ fn lookups(source: &YamlSection<'_>, text: &SourceText<'_>, errors: &mut ErrorCo
     let lookups = entries.iter().map(|(name, node)| {
         let what = format!("lookup {}, `wait`", quoted(&name.value));
         let wait = node.member("wait").and_then(|node| span_within(node, &what, Span(0)..=LOOKUP_WAIT_MAX, errors));
-        Some(LookupDraft { join: joined::join("lookup", &LOOKUP, name, node, text, errors)?, wait })
+        let backdate = node.member("backdate").and_then(|node| backdate(node, errors));
+        Some(LookupDraft { join: joined::join("lookup", &LOOKUP, name, node, text, errors)?, wait, backdate })
     });
     // Collect first, so that all errors are reported.
     Vec::from_iter(lookups).into_iter().collect()
+}
+
+fn backdate(node: &YamlNode, errors: &mut ErrorCollector) -> Option<bool> {
+    errors.require_level(FormatLevel::FIVE, node.at, "`backdate`");
+    let word = node.word("`backdate`", errors)?;
+    truth(&word, errors).or_else(|| reject(errors, node.at, "`backdate` must be `true` or `false`"))
 }
 
 fn fields(

@@ -8,6 +8,7 @@ import traceback
 from collections import Counter
 
 from .actions.action import Action
+from .actions.lookups import Refill
 from .checks import check_definitions, check_reads, view_checks
 from .definitions import MINUTE
 from .erasures import check_erasures
@@ -66,6 +67,7 @@ class Runner:
                 check_erasures(world)
                 restore(world)
                 check(world, checks(world, len(steps)))
+                refill(world)
             except Exception as error:
                 fault = error if isinstance(error, Fault) else Fault(type(error).__name__, traceback.format_exc(-4))
                 if not world.ignores(fault.rule):
@@ -120,6 +122,13 @@ def restore(world):
     deployment.replace_data_folders()
     with world.repairing() if world.lookups else contextlib.nullcontext():
         deployment.start()
+
+
+def refill(world):
+    """A refill sees every record, so the model allows only one value for each lookup."""
+    if world.lookups:
+        take(world, Refill())
+        check(world, [lambda: check_derived_source(world, with_training=True)])
 
 
 def problems(deployment):

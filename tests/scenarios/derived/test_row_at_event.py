@@ -1,0 +1,151 @@
+"""An unflagged lookup has the same value live, after a refill and in `eval`."""
+
+import json
+
+import pytest
+
+from clusters import Cluster, balanced
+from derived_shop import DAY, MINUTE, NO_REPAIR, now, summary, text_of
+from priced_payments import ORDERS, PRICES, PricedPayments, looking_up, order, payment, price
+from servers import WAIT, Servers, featuregrid, json_lines, until
+
+PRICED = looking_up("prices", "price", wait="0s")
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with Servers() as servers:
+        yield servers.kafka()
+
+
+@pytest.fixture
+def shop(servers, kafka):
+    return PricedPayments(servers, kafka)
+
+
+def evaluated(shop, table):
+    def log_record(message):
+        payload = message.value() and json.loads(message.value())
+        record = {"offset": message.offset(), "payload": payload, "log_timestamp": text_of(message.timestamp()[1])}
+        return record | {"key": message.key() and message.key().decode()}
+
+    flags = ["--spine", shop.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": now()}])]
+    for name in ("payments", table):
+        file = shop.servers.write_lines(f"{name}.jsonl", map(log_record, getattr(shop, name).records()))
+        flags += ["--events", f"{name}={file}"]
+    return json_lines(featuregrid("eval", shop.file, *flags, "--features", "found").stdout)[0]["features"]["total"]
+
+
+def next_millisecond():
+    began = now()
+    until("a millisecond has passed", lambda: now() > began + 1)
+    return now()
+
+
+def start_three_nodes(shop, *parts):
+    cluster = Cluster(shop.servers, *shop.flags(*parts), "--ranges", 8, *NO_REPAIR)
+    balanced(cluster)
+    shop.node = cluster[0]
+
+
+def test_lookup_sees_the_order_before_its_payment_and_not_the_change_after_it(shop, s3):
+    shop.store = f"{s3.url}/shop"
+    start_three_nodes(shop, ORDERS, looking_up("ordered", "open"))
+    shop.sync("orders")
+    for id in range(10):
+        # The order is published after the time of the payment, but before the payment is.
+        paid_at = now()
+        shop.orders.produce([order(id)])
+        shop.sync("orders")
+        arrived = next_millisecond()
+        shop.orders.produce([order(id, "paid", timestamp=next_millisecond())])
+        shop.payments.produce([payment(paid_at, timestamp=arrived)])
+    assert shop.found() == shop.refilled() == (10, [])
+    assert evaluated(shop, "orders") == 10
+
+
+def test_change_from_before_a_restart_is_marked_and_repaired(shop):
+    node = shop.start(ORDERS, looking_up("ordered", "open"), repairs=False)
+    shop.orders.produce([order(1)])
+    shop.sync("orders")
+    paid_at = next_millisecond()
+    shop.orders.produce([order(1, "paid", timestamp=next_millisecond())])
+    shop.sync("orders")
+    node.command("snapshot", "wait", *WAIT)
+    node.stop()
+    node.start().ready()
+    shop.payments.produce([payment(paid_at)])
+    assert shop.found() == (0, ["inexact_input"])
+    assert shop.refilled() == (1, [])
+
+
+def test_bursts_on_one_key_have_no_marks(shop, s3):
+    shop.store = f"{s3.url}/shop"
+    start_three_nodes(shop, looking_up("latest", "amount"))
+    began = now() - 10 * MINUTE
+    for burst in range(20):
+        shop.payments.produce(payment(began + 2000 * burst + at, amount=100 * burst + at) for at in range(100))
+        if burst % 4 == 3:
+            summary(shop.node)
+    counts = summary(shop.node)
+    assert (counts["copied"], counts["later"] + counts["rounded"]) == (2000, 0)
+    assert shop.found() == shop.refilled() == (sum(range(1999)), [])
+
+
+@pytest.mark.parametrize("is_added", [False, True], ids=["new cluster", "apply"])
+def test_past_payments_get_the_prices_of_their_time(shop, is_added):
+    day = now() - DAY
+    versions = [("tea", 10, 0), ("cup", 7, 0), ("tea", 30, 20), ("cup", None, 20), ("pot", 99, 40)]
+    shop.prices.produce(price(item, value, day + at * MINUTE) for item, value, at in versions)
+    shop.payments.produce(payment(day + at * MINUTE, item) for at in (10, 30) for item in ("tea", "cup", "pot"))
+    if is_added:
+        shop.start()
+        shop.apply(PRICES, PRICED)
+    else:
+        shop.start(PRICES, PRICED)
+    assert shop.repaired() == shop.refilled() == (47, [])
+    assert evaluated(shop, "prices") == 47
+    assert [shop.read("prices", f"item={it}")[0] for it in ("tea", "cup")] == [30, None]
+
+
+@pytest.mark.parametrize("has_lost_version", [False, True], ids=["snapshot", "lost version"])
+def test_payment_before_the_known_versions_gets_the_first_load_with_a_flag(shop, has_lost_version):
+    if has_lost_version:
+        shop.prices.produce([price("tea", 10, now() - 2 * DAY), price("cup", 7, now() - 2 * DAY)])
+        shop.prices.delete_records(1 / 2)
+    shop.payments.produce([payment(now() - DAY), payment(now() - 5000)])
+    shop.prices.produce([price("tea", 10)])
+    shop.start(PRICES, PRICED)
+    assert shop.repaired() == (20, ["inexact_input"])
+
+    shop.prices.produce([price("tea", 50)])
+    assert shop.refilled() == (20, ["inexact_input"])
+    assert "2 events are older than the versions" in shop.warnings("enriched")
+    shop.apply(PRICES, looking_up("prices", "price", backdate=False))
+    assert shop.found() == (0, [])
+
+
+def test_payment_from_the_time_in_which_its_table_was_removed_is_flagged(shop):
+    shop.prices.produce([price("tea", 10)])
+    shop.start(PRICES)
+    shop.sync("prices")
+    shop.apply()
+    shop.prices.produce([price("tea", 30)])
+    shop.payments.produce([payment(next_millisecond())])
+    shop.apply(PRICES, PRICED)
+    assert shop.repaired()[1] == ["inexact_input"]
+
+
+def test_backdate_needs_a_table_from_a_topic(shop):
+    file = shop.define(looking_up("latest", "amount", backdate=False))
+    assert "`backdate` only applies to a table from a topic" in featuregrid("validate", file, check=False).stderr
+
+
+def test_status_names_the_sources_that_need_an_upgrade(shop):
+    node = shop.start(PRICES, ORDERS, PRICED, level=4)
+    assert sorted(node.status()["sources_needing_upgrade"]) == ["enriched", "orders", "prices"]
+    file = shop.define(PRICES, ORDERS, looking_up("prices", "price", backdate=False))
+    for command in (["apply", file], ["tables", "sync", "orders", "--complete", *WAIT]):
+        assert "featuregrid upgrade" in node.command(*command, check=False).stderr
+    node.command("upgrade")
+    assert node.status()["sources_needing_upgrade"] == []

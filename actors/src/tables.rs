@@ -16,6 +16,7 @@
 //! - Output: `writer` appends segments. `staging` loads a table under definitions that are not served yet.
 //! - Order: `time_order` merges the partitions. With `row_key`, `linker` finds the version that each record
 //!   replaces. [`CurrentRows`] does the latter for files.
+//! - Staleness: [`LoaderLag`] tells any node how far the loader is behind.
 //! - Erasure: `erasure` prepares the log. Afterwards, `survey` and `topic_decoder` skip the records of erased keys.
 //! - The embedded log: `topic_eraser` removes erased records, and `topic_compactor` replaced ones. `rejected_rows`
 //!   finds the rows that a new table would lack after a compaction.
@@ -27,6 +28,7 @@ mod dated;
 mod erasure;
 mod files;
 mod linker;
+mod loader_lag;
 mod ports;
 mod reader_warnings;
 mod rejected_rows;
@@ -58,6 +60,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::check::{CheckedSource, SourceCheck};
 pub use self::current_rows::{CurrentRows, TimedRows};
+pub use self::loader_lag::LoaderLag;
 pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 pub use self::rejected_rows::NewlyRejectedRows;
 pub use self::staging::TableStaging;

@@ -18,6 +18,7 @@ use crate::erasure::ErasureRequest;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use crate::import::ImportChange;
+use crate::plan::LostRows;
 use crate::position::{ActivationPoint, OffsetVector};
 use crate::time::Timestamp;
 
@@ -82,6 +83,8 @@ pub enum ControlChange {
     },
     /// Erases keys. `definitions` repeats the active text.
     Erase { definitions: String, request: Box<ErasureRequest> },
+    /// Begins or ends the partial coverage of a source with `row_key`. `definitions` repeats the active text.
+    LostRows { definitions: String, source: SourceId, lost: LostRows },
 }
 
 impl ControlChange {
@@ -171,6 +174,7 @@ impl ControlChange {
             Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
             Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
             Self::Import { .. } | Self::Fill { .. } | Self::Erase { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
+            Self::LostRows { .. } => FormatLevel::LOST_ROWS,
         }
     }
 
@@ -187,6 +191,7 @@ impl ControlChange {
         | Self::Import { definitions, .. }
         | Self::Fill { definitions, .. }
         | Self::Erase { definitions, .. }
+        | Self::LostRows { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -202,6 +207,7 @@ impl ControlChange {
         | Self::Import { definitions, .. }
         | Self::Fill { definitions, .. }
         | Self::Erase { definitions, .. }
+        | Self::LostRows { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -229,6 +235,7 @@ impl ControlChange {
             | Self::Split { .. }
             | Self::Import { .. }
             | Self::Erase { .. }
+            | Self::LostRows { .. }
             | Self::Amendment { .. } => &NONE,
         }
     }

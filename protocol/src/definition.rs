@@ -52,7 +52,7 @@ use crate::diagnostics::errors::DefinitionErrors;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::import::ImportScope;
-use crate::plan::{CoverageStart, FillPlan, Plan, SourcePlan};
+use crate::plan::{CoverageStart, FillPlan, LostRows, Plan};
 use crate::time::Timestamp;
 
 /// The JSON schema of a definitions file, for editors. It covers the structure; only [`compile()`] resolves names.
@@ -128,10 +128,16 @@ fn backfill_target(
         compile()?
     };
 
-    for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
+    for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
         // The newest event that the backfill cannot read, or `Timestamp::MIN` if none is missing.
-        let newest_missing = request.sources.get(&id).map_or(Timestamp::MIN, |backfill| backfill.newest_missing);
+        let mut newest_missing = request.sources.get(&id).map_or(Timestamp::MIN, |backfill| backfill.newest_missing);
         let is_new_source = served.source(id).is_none();
+        if is_new_source && source.has_row_key() && newest_missing > Timestamp::MIN {
+            // Unlike events, these rows can return with a snapshot, so their loss is not a property of the new state.
+            source.past.lost_rows = Some(LostRows::up_to(newest_missing));
+            newest_missing = Timestamp::MIN;
+        }
+        let past = &mut source.past;
         if is_new_source {
             past.newest_deleted = newest_missing;
         }

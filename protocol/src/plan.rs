@@ -56,7 +56,7 @@ pub use crate::expression::{ListType, ResultType};
 pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub(crate) use coverage::first_whole_time;
-pub use coverage::{CoverageStart, FeatureCoverage};
+pub use coverage::{CoverageStart, FeatureCoverage, LostRows};
 pub use derived_feature::{DerivedFeature, FormulaInput, RequestValue};
 pub use derived_source::{DerivationGraph, DerivedPast, DerivedPlan, LookupInput, LookupPlan};
 pub use doubts::DoubtCounters;

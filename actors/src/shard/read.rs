@@ -299,7 +299,7 @@ impl ShardReader<'_> {
         // `null_status` explains the null of each aggregate if there are no values.
         let (reported_time, null_status) = match evaluation_time {
             Some(resolved) => (resolved.at, ValueStatus::NotFound),
-            None => (nominal_time(as_of), ValueStatus::OutOfRange),
+            None => (as_of.nominal_time(), ValueStatus::OutOfRange),
         };
         // The time of the entity's newest event, but only if that event is older than the view's `max_age`.
         let outdated_newest = match evaluation_time {
@@ -367,7 +367,7 @@ impl ShardReader<'_> {
         }
         let state = &self.ranges[range_index];
         ReadingContext {
-            evaluation_time: nominal_time(as_of),
+            evaluation_time: as_of.nominal_time(),
             edge: EdgePrecision::Exact,
             index: state.layout.plan.index,
             newest_event: None,
@@ -637,13 +637,4 @@ fn with_age(mut reading: FeatureReading, is_too_old: bool) -> FeatureReading {
         reading.status = ValueStatus::OutsideMaxAge;
     }
     reading
-}
-
-/// The time that a reading reports if no evaluation time was resolved.
-fn nominal_time(as_of: AsOf) -> Timestamp {
-    match as_of {
-        AsOf::At(at) => at,
-        AsOf::Lookup(time) => time.at,
-        AsOf::Now { clock } => clock,
-    }
 }

@@ -50,6 +50,15 @@ impl LookupTime {
 }
 
 impl AsOf {
+    /// The time that a reading reports if no evaluation time was resolved.
+    #[must_use]
+    pub fn nominal_time(self) -> Timestamp {
+        match self {
+            Self::At(at) | Self::Lookup(LookupTime { at, .. }) => at,
+            Self::Now { clock } => clock,
+        }
+    }
+
     #[must_use]
     pub fn lookup(self) -> Option<LookupTime> {
         if let Self::Lookup(time) = self { Some(time) } else { None }

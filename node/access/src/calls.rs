@@ -128,9 +128,10 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
             plain(STATUS)
         }
         "Tables/SyncTable" => inspected(STATUS, |message| {
-            let v1::SyncTableRequest { table, compare, accept, prune } = Message::decode(message)?;
-            let object = marked(&table, &[("compare", compare), ("accept", accept), ("prune", prune)]);
-            Ok(CallDetails { audience: (compare || accept || prune).then_some(DEFINE), object })
+            let v1::SyncTableRequest { table, compare, accept, prune, complete } = Message::decode(message)?;
+            let object =
+                marked(&table, &[("compare", compare), ("accept", accept), ("prune", prune), ("complete", complete)]);
+            Ok(CallDetails { audience: (compare || accept || prune || complete).then_some(DEFINE), object })
         }),
         "Sinks/ListSinks" | "Admin/GetFeatureHealth" => plain(CallAudience::Roles(&[Read, Operate])),
         "Admin/Apply" => inspected(DEFINE, |message| {

@@ -513,7 +513,7 @@ impl ReadRouter {
 
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);
-        let staleness = view.and_then(|view| self.progress.staleness(view.source, answer.token));
+        let staleness = view.and_then(|view| self.progress.served_staleness(&plan, view.source, answer.token));
         staleness.is_some_and(|staleness| staleness <= max)
     }
 

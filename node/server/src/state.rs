@@ -7,5 +7,6 @@ pub mod progress;
 pub mod rebuild;
 pub mod recovery;
 pub mod replicas;
+pub mod table_lag;
 pub mod visibility;
 mod sample_demand;

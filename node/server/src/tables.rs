@@ -8,13 +8,15 @@
 //! plan.
 //!
 //! `commands` answers `featuregrid tables` for the whole cluster, and `holds` pauses loaders for an erasure. `ports`
-//! and `logged_rows` do the I/O of `loader`.
+//! and `logged_rows` do the I/O of `loader`. `topic_samplers` measures the lag, and `lost_rows` flags lost changes.
 
 mod commands;
 mod holds;
 mod loader;
 mod logged_rows;
+mod lost_rows;
 mod ports;
+mod topic_samplers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,9 +30,11 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{BackfillPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableLedger;
+use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 
 use self::loader::RunningLoader;
+use self::topic_samplers::TopicSamplers;
 use crate::backfill::NodeBackfills;
 use crate::routing::{LoaderStatus, TableReply, TableRequest};
 use crate::services::NodeServices;
@@ -78,6 +82,13 @@ impl NodeTables {
         self.loaders.lock().values().map(RunningLoader::status).collect()
     }
 
+    /// How far the log of a table is behind its topic. `None` for files, and if no sample tells.
+    pub fn lag(&self, table: &str) -> Option<Span> {
+        let plan = self.services.plans.latest();
+        let source = plan.sources.id_of(table)?;
+        self.services.progress.table_lags.read().get(&source)?.at(&plan.sources[source], Offset::MAX)
+    }
+
     /// The records of past loads for the tables whose loaders this node runs, by table name.
     pub fn ledgers(&self) -> BTreeMap<String, TableLedger> {
         let ledger = |source: SourceId| self.services.segment_logs.of(source).last().cursor.ledger;
@@ -93,8 +104,10 @@ impl NodeTables {
         let _guard = LoaderGuard(&self);
         let mut warned_for_index = None;
         let mut warnings = BTreeSet::new();
+        let mut samplers = TopicSamplers::default();
         loop {
             let plan = self.services.plans.latest();
+            samplers.follow(&self.services, &plan);
             if warned_for_index != Some(plan.index) {
                 self.warn_of_unshared_topics(&plan, &mut warnings);
                 warned_for_index = Some(plan.index);
@@ -104,6 +117,7 @@ impl NodeTables {
             if let Some((backfill, why)) = plan.backfill().zip(refusal) {
                 self.backfills.fail(backfill, why).await;
             }
+            self.record_new_loss(&plan).await;
             clock::next_tick(CHECK_INTERVAL).await;
         }
     }

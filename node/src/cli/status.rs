@@ -81,6 +81,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "partial_features": backfill::partial_as_json(&state.partial_features),
         "backfill": state.backfill.as_ref().map(backfill::status_json),
         "truncated_sources": state.truncated_sources, "imports": imports::as_json(&state.imports),
+        "sources_needing_upgrade": state.sources_needing_upgrade,
         "schema_conflicts": state.schema_conflicts, "derived_sources": state.derived_sources,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "lifetime_limits": lifetime_limits.collect::<Vec<_>>(),
@@ -330,6 +331,12 @@ fn show_views(state: &GetStatusResponse) {
     backfill::show_partial(&state.partial_features);
     for source in &state.truncated_sources {
         say!("{}", truncation_warning(source));
+    }
+    if !state.sources_needing_upgrade.is_empty() {
+        let names = state.sources_needing_upgrade.join("`, `");
+        say!(
+            "lookups and change data capture in `{names}` can give wrong values without a flag at this format level; run `featuregrid upgrade`, and follow the upgrade guide"
+        );
     }
     if let Some(status) = &state.backfill {
         backfill::show_status(status);

@@ -63,6 +63,11 @@ enum TablesCommand {
         /// Withdraw the stale rows: those whose file is gone, or whose new row is rejected.
         #[arg(long)]
         prune: bool,
+        /// Confirm that a new snapshot has restored the rows that retention had deleted.
+        ///
+        /// This ends the partial coverage of a source with `row_key`.
+        #[arg(long)]
+        complete: bool,
         #[command(flatten)]
         confirm: ConfirmArguments,
         /// How long to wait.
@@ -82,7 +87,7 @@ impl TablesArguments {
 
 pub(super) async fn run(TablesArguments { command, address, output }: TablesArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::tables(&address, if command.is_some() { STARTUP_WAIT } else { Duration::ZERO }).await?;
-    let Some(TablesCommand::Sync { name, compare, accept, prune, confirm, wait, .. }) = command else {
+    let Some(TablesCommand::Sync { name, compare, accept, prune, complete, confirm, wait, .. }) = command else {
         let reply = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?;
         show(&reply.into_inner().tables, output);
         return Ok(ExitCode::SUCCESS);
@@ -91,7 +96,8 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
     if prune && confirm.would_ask() {
         confirm_prune(&mut client, &name, &confirm).await?;
     }
-    sync_and_show(&mut client, v1::SyncTableRequest { table: name, compare, accept, prune }, wait, output).await
+    sync_and_show(&mut client, v1::SyncTableRequest { table: name, compare, accept, prune, complete }, wait, output)
+        .await
 }
 
 /// Asks the user to confirm the removal of the stale rows, unless the table is known to have none.
@@ -149,7 +155,11 @@ async fn sync_and_show(
                     );
                 }
                 is_first_call = false;
-                sync = v1::SyncTableRequest { table: sync.table, ..v1::SyncTableRequest::default() };
+                sync = v1::SyncTableRequest {
+                    table: sync.table,
+                    complete: sync.complete,
+                    ..v1::SyncTableRequest::default()
+                };
                 continue;
             }
         };

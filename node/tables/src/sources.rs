@@ -40,7 +40,7 @@ pub struct TableSources {
 
 impl TableSources {
     /// A log with the topic of a table, and the id of the source in that log.
-    fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
+    pub fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
         let Some(cluster) = &self.kafka else {
             let log = (self.embedded)(plan)?;
             // The holder is the source in whose partitions the embedded log stores the table's records.

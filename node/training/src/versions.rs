@@ -17,7 +17,9 @@ use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::{DerivedPast, EarlierFormat, FeaturePlan, Plan, SourcePast, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{
+    DerivedPast, EarlierFormat, FeaturePlan, LostRows, Plan, SourcePast, SourcePlan, ViewPlan,
+};
 use featuregrid_protocol::table_log::KnownVersions;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -156,6 +158,7 @@ struct StoredSourcePast {
     import: Option<ImportedPast>,
     /// An upper bound on the times of the events that the topic had deleted before the source was added.
     newest_deleted: Timestamp,
+    lost_rows: Option<LostRows>,
     /// The offset after the first load of a table.
     first_load_end: Option<Offset>,
     /// The time of the first load of a source with `row_key`.
@@ -192,6 +195,8 @@ impl StoredPast {
                 let stored = StoredSourcePast {
                     import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
+                    // Files that replace the history have no first load, and may have all rows.
+                    lost_rows: served.past.lost_rows.filter(|_| loads.first_load_end(id).is_some()),
                     first_load_end: loads.first_load_end(id),
                     versions_from: loads.versions_from(plan, id),
                     known_versions: loads.known_versions(id),
@@ -246,6 +251,7 @@ impl StoredPast {
             let StoredSourcePast {
                 import,
                 newest_deleted,
+                lost_rows,
                 first_load_end,
                 versions_from,
                 known_versions,
@@ -258,6 +264,7 @@ impl StoredPast {
             *past = SourcePast {
                 import,
                 newest_deleted,
+                lost_rows,
                 first_load_end,
                 versions_from,
                 known_versions,

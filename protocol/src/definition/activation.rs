@@ -25,8 +25,8 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportScope, ImportedPast, LogCutover};
 use crate::plan::{
-    BackfillPlan, EarlierTimeRules, FeaturePlan, FillPlan, LadderPlan, Plan, SourcePast, SourcePlan, ViewBackfill,
-    ViewPlan,
+    BackfillPlan, EarlierTimeRules, FeaturePlan, FillPlan, LadderPlan, LostRows, Plan, SourcePast, SourcePlan,
+    ViewBackfill, ViewPlan,
 };
 use crate::position::{ActivationPoint, LogCursor};
 use crate::shared::SharedVec;
@@ -77,12 +77,19 @@ pub(super) fn next_plan_with(
         // This is the first entry of a cluster whose topics had already deleted records. Each source remembers up to
         // which event time its events may be missing.
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
-            source.past.newest_deleted = newest_deleted.get(&id).copied().unwrap_or(source.past.newest_deleted);
+            match newest_deleted.get(&id) {
+                Some(newest) if source.has_row_key() => source.past.lost_rows = Some(LostRows::up_to(*newest)),
+                Some(newest) => source.past.newest_deleted = *newest,
+                None => {}
+            }
         }
         // A derived source lacks the same events as its parent.
         plan.inherit_pasts();
         // Record in the plan's coverage that the features are complete only after these times.
         plan.cover_from_start();
+    }
+    if let ControlChange::LostRows { source, lost, .. } = entry.change {
+        plan.sources[source].past.lost_rows = Some(lost);
     }
     remember_earlier_rules(&mut plan, previous, at);
     Ok(plan.activated_at(level, at))

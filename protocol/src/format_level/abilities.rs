@@ -97,6 +97,8 @@ impl FormatLevel {
     pub const TOPIC_LEDGERS: Self = Self::FIVE;
     /// Changing rows carry the time of their change, and a lookup can ask for the state at a cutoff.
     pub const LOOKUP_CUTOFFS: Self = Self::FIVE;
+    /// A source with `row_key` has partial coverage if retention has deleted changes that were never loaded.
+    pub const LOST_ROWS: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.
     pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;
 }

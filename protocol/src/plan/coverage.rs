@@ -34,6 +34,35 @@ pub struct CoverageStart {
     pub newest_missing: Timestamp,
 }
 
+/// Retention has deleted changes of a source with `row_key` before they were loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostRows {
+    /// An upper bound on the event times of the affected rows.
+    pub newest: Timestamp,
+    /// When an operator confirmed that a snapshot has restored the rows. Values of earlier times stay partial.
+    pub restored: Option<Timestamp>,
+}
+
+impl LostRows {
+    #[must_use]
+    pub fn up_to(newest: Timestamp) -> Self {
+        Self { newest, restored: None }
+    }
+
+    #[must_use]
+    pub fn warning(source: &str) -> String {
+        format!(
+            "retention has deleted records of the topic of `{source}`, so older rows may be absent, and windows that reach them have partial coverage; write a snapshot of all rows to the topic, and then run `featuregrid tables sync {source} --accept --complete`"
+        )
+    }
+}
+
+/// The first evaluation time at which no lost row of `source` affects `feature`.
+fn after_lost_rows(source: &SourcePlan, feature: &FeaturePlan) -> Timestamp {
+    let Some(LostRows { newest, restored }) = source.past.lost_rows else { return Timestamp::MIN };
+    feature.whole_after(newest).min(restored.unwrap_or(Timestamp::MAX))
+}
+
 impl Plan {
     /// Records the activation of this plan. `level` is the version of the stored formats that all nodes understand.
     /// Each step is skipped below the level that introduced it, so that nodes of old and new releases return the same
@@ -166,7 +195,8 @@ impl<'p> FeatureCoverage<'p> {
         let since = view.ladders[feature.ladder].columns[feature.column].since;
         let missing = self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature));
         // In a training set over changing rows, nothing is known before their first load (`versions_from`).
-        feature.whole_after(missing).max(self.plan.source_of(view).past.versions_from)
+        let source = self.plan.source_of(view);
+        feature.whole_after(missing).max(source.past.versions_from).max(after_lost_rows(source, feature))
     }
 
     /// The time of the newest event of `source` that is missing from the columns added at `since`: [`Timestamp::MIN`]
@@ -211,7 +241,9 @@ impl<'p> FeatureCoverage<'p> {
             let unavailable = newest_unavailable(self.plan.source_of(view));
             for feature in view.features_behind(result) {
                 let missing = unavailable.max(self.partial_lookups_until(view, feature));
-                whole_from = whole_from.max(feature.whole_after(missing));
+                whole_from = whole_from
+                    .max(feature.whole_after(missing))
+                    .max(after_lost_rows(self.plan.source_of(view), feature));
             }
         }
 

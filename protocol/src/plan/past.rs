@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DerivedPast, LatenessClock, Plan, RecordFormat, RecordKeys, SourcePlan};
+use super::{DerivedPast, LatenessClock, LostRows, Plan, RecordFormat, RecordKeys, SourcePlan};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
@@ -30,6 +30,8 @@ pub struct SourcePast {
     pub clock_floor: Timestamp,
     /// An upper bound on the times of the events that the topic had already deleted when the source was added.
     pub newest_deleted: Timestamp,
+    /// With `row_key`, this takes the place of `newest_deleted`.
+    pub lost_rows: Option<LostRows>,
     /// Whether the definitions in force lack the source, because only a backfill has added it or because it was
     /// removed.
     pub is_pending: bool,
@@ -71,6 +73,7 @@ impl Default for SourcePast {
             import: None,
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,
+            lost_rows: None,
             is_pending: false,
             was_removed: false,
             unserved_stages: BTreeSet::new(),

@@ -10,7 +10,7 @@ from derived_shop import DAY, client_of, listing, text_of
 from kafka_topics import Topic
 from list_shop import merged
 from past_payments import refused
-from servers import WAIT, Servers, until
+from servers import Servers, until
 from shop_tables import read, state
 
 EVENTS = without_row_key(EXAMPLE).replace('"orders"', '"records"').replace("bought", "logged")
@@ -119,10 +119,10 @@ def test_source_over_the_topic_of_events_is_added_removed_and_added_again(server
     assert shop.spend() == 45
 
 
-def test_rows_that_a_new_topic_lacks_are_deleted(shop, kafka):
+def test_rows_that_a_new_topic_lacks_are_deleted_on_request(shop, kafka):
     orders = shop.orders
     shop.send(orders.fill(100))
-    node = shop.start()
+    shop.start()
     shop.sync()
 
     def move_to_new_topic():
@@ -132,10 +132,11 @@ def test_rows_that_a_new_topic_lacks_are_deleted(shop, kafka):
 
     orders.random_changes(100)
     move_to_new_topic()
+    shop.sync("--accept")
     shop.assert_agreement()
 
     orders.rows = dict(list(orders.rows.items())[:10])
     move_to_new_topic()
-    assert "--accept" in refused(node, "tables", "sync", "orders", *WAIT)
+    assert "--accept" in shop.sync()["warnings"][0]
     shop.sync("--accept")
     shop.assert_agreement()

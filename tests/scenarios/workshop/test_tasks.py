@@ -7,6 +7,7 @@ import re
 import pytest
 
 from access_rules import Access, logged
+from changing_orders import OrderShop
 from clusters import Cluster, balanced
 from derived_shop import DAY, DerivedShop
 from file_tables import FileTable, hours, table
@@ -21,7 +22,7 @@ OF_A_CLUSTER = {"seeds", "heartbeats", "peer_link", "kafka_events", "store_crede
 AT_THEIR_START = {"huge_pages", "schema_audit", "joining", "snapshot_cache", "local_retention"}
 OF_SETTINGS = {"access", "audit", "trace_probe"}
 OF_DERIVED_SOURCES = {"derived_sources", "derived_loader", "repairs"}
-OF_OTHER_TESTS = {"sign_in", "schema_lookup", "edited_file", "erasure"}
+OF_OTHER_TESTS = {"sign_in", "schema_lookup", "edited_file", "erasure", "table_topic"}
 RESTARTED = OF_ONE_NODE | OF_A_CLUSTER | AT_THEIR_START | OF_SETTINGS | OF_DERIVED_SOURCES | OF_OTHER_TESTS
 FATAL = {"log_opening", "dead_letters", "lease", "replicas", "gossip", "sinks", "server", "reload"}
 
@@ -123,6 +124,15 @@ def test_lookups_are_made_and_repaired_after_their_tasks_have_panicked(servers, 
     assert_restarted(OF_DERIVED_SOURCES, node)
     shop.send(shop.past(50, DAY))
     assert shop.repaired() == shop.expected()
+
+
+def test_topic_of_a_table_is_sampled_after_a_panic(servers, panic):
+    shop = OrderShop(servers)
+    node = shop.start()
+    panic("table_topic")
+    assert_restarted({"table_topic"}, node)
+    shop.load(shop.orders.insert(1, 10))
+    until("a sample is recent", lambda: node.json("get", "bought", "customer_id=c1")[0]["staleness_ms"] < 1000)
 
 
 def test_erasure_is_completed_after_its_task_has_panicked(servers, panic):

@@ -95,6 +95,8 @@ task_kinds! {
     /// Starts and stops the loaders of tables.
     Tables = "tables", Normal, Restart;
     TableLoader = "table_loader", Low, Restart;
+    /// Samples the end offsets of the topic of one table.
+    TableTopic = "table_topic", Normal, Restart;
     /// Follows the segments of one table, or of a derived partition, in the store.
     SegmentLog = "table_log", Low, Restart;
     /// Starts and stops the loaders of derived sources, and runs their fills.

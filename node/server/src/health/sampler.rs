@@ -166,7 +166,7 @@ impl ReadSampler {
             let staleness = plan
                 .views
                 .get(view)
-                .and_then(|view_plan| progress.staleness(view_plan.source, sampled().next()?.token));
+                .and_then(|view_plan| progress.served_staleness(plan, view_plan.source, sampled().next()?.token));
             if let Some(age) = staleness {
                 let value = SampledValue {
                     measured: MeasuredValue::Number(age.0 as f64),

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogError, LogEvent};
+use featuregrid_base::{background, clock};
+use featuregrid_kafka::topic_cleanup;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_tables::sources::TableSources;
 
 /// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
 const POLL_WAIT: Duration = Duration::from_millis(100);
@@ -35,6 +37,26 @@ pub fn newest_deleted(
         *bound = (logged + source.max_skew).max(*bound);
     }
     Ok(newest)
+}
+
+/// Like [`newest_deleted`], for the Kafka topics of the sources with `row_key` among `sources`. A topic that cannot be
+/// read now is left out, because its loader finds the loss too. Blocks.
+pub fn newest_lost_rows(
+    tables: &TableSources,
+    plan: &Plan,
+    sources: impl Iterator<Item = SourceId>,
+) -> BTreeMap<SourceId, Timestamp> {
+    let runtime = background::handle();
+    let _context = runtime.enter();
+    let newest_lost = |source: SourceId| {
+        let cluster = tables.kafka.as_ref()?;
+        // Compaction also moves the start of a partition, but loses no row.
+        topic_cleanup(cluster, &plan.sources[source].topic).ok().filter(|cleanup| cleanup.has_retention)?;
+        let (log, _) = tables.open_topic(plan, source).ok()?;
+        let (_, timestamps) = first_records(&*log, &log.partitions().ok()?).ok()?;
+        Some((source, timestamps.into_values().max()? + plan.sources[source].max_skew))
+    };
+    sources.filter(|source| plan.sources.has_row_key(*source)).filter_map(newest_lost).collect()
 }
 
 /// The first retained offset of each partition. For a partition that has lost records, so that this offset is above 0,

@@ -60,7 +60,7 @@ use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::topic::DeadLetterTopic;
 use crate::ingest::dead_letters::writer::DeadLetterWriter;
 use crate::ingest::log_ends;
-use crate::ingest::log_start::{newest_deleted, partitions_of};
+use crate::ingest::log_start::{newest_deleted, newest_lost_rows, partitions_of};
 use crate::ingest::reader::ReaderChannels;
 use crate::ingest::segment_logs::SegmentLogs;
 use crate::ingest::sink_gate::SinkGate;
@@ -341,6 +341,7 @@ async fn acquire_lease(
     // that ask the log: for its earliest offsets, and for the newest events that it has deleted.
     let open_for_earliest = Arc::clone(&settings.log);
     let open_for_deleted = Arc::clone(&settings.log);
+    let tables = table_sources(settings);
     let outage_policy = settings.outage_policy;
     let arguments = OwnershipSettings {
         node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
@@ -355,13 +356,16 @@ async fn acquire_lease(
             outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
         }),
         newest_deleted: Arc::new(move |plan, earliest| {
-            // Only a new cluster records which events its topics have already deleted. Partitions that still start at
-            // offset 0 have deleted none.
-            if is_existing_cluster || earliest.0.values().all(|first| *first == 0) {
+            // Only a new cluster records which events its topics have already deleted.
+            if is_existing_cluster {
                 return Ok(BTreeMap::new());
             }
-            let log = open_for_deleted(plan)?;
-            outage_policy.request(|| newest_deleted(&*log, plan, earliest))
+            let mut newest = newest_lost_rows(&tables, plan, plan.sources.ids());
+            if earliest.0.values().any(|first| *first > 0) {
+                let log = open_for_deleted(plan)?;
+                newest.extend(outage_policy.request(|| newest_deleted(&*log, plan, earliest))?);
+            }
+            Ok(newest)
         }),
         barrier: Arc::clone(barrier),
         ranges: settings.ranges,

@@ -37,14 +37,14 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope};
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{LadderPlan, Plan, RecordFormat, SourceKind, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{LadderPlan, LostRows, Plan, RecordFormat, SourceKind, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ChangePlanner;
 use super::past::PastEvents;
-use crate::ingest::log_start::{newest_deleted, partitions_of};
+use crate::ingest::log_start::{newest_deleted, newest_lost_rows, partitions_of};
 use crate::services::NodeServices;
 
 #[derive(Clone, Debug, Default)]
@@ -458,7 +458,25 @@ impl<'a> BackfillDraft<'a> {
                 self.warnings.push(truncation_warning(&source.name));
             }
         }
+        self.add_lost_rows(target).await?;
         Ok(earliest)
+    }
+
+    /// Records which new sources with `row_key` begin with partial coverage.
+    async fn add_lost_rows(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+        if self.services.plans.format_level() < FormatLevel::LOST_ROWS {
+            return Ok(());
+        }
+
+        let tables = Arc::clone(&self.services.table_sources);
+        let plan = target.clone();
+        let known_count = self.served.sources.len();
+        let lost = background::run(move || newest_lost_rows(&tables, &plan, plan.sources.ids().skip(known_count)));
+        for (id, newest) in lost.await.map_err(ClassifiedError::internal)? {
+            self.source(id).newest_missing = newest;
+            self.warnings.push(LostRows::warning(&target.sources[id].name));
+        }
+        Ok(())
     }
 
     /// Finds what to read for the new ladders of the known sources, and what they will lack.

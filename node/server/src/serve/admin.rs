@@ -162,6 +162,14 @@ async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), 
     })
 }
 
+/// The sources that still behave as in release 0.3, because their corrections need a higher format level.
+fn sources_needing_upgrade(plan: &Plan) -> Vec<String> {
+    let older =
+        plan.sources.iter().filter(|source| !source.past.is_pending && source.level < FormatLevel::LOOKUP_CUTOFFS);
+    let affected = older.filter(|source| source.has_segments() && source.files().is_none());
+    affected.map(|source| source.name.clone()).collect()
+}
+
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn get_status(
@@ -196,6 +204,7 @@ impl Admin for AdminService {
                 .truncated_sources(clock::wall())
                 .map(|source| source.name.clone())
                 .collect(),
+            sources_needing_upgrade: sources_needing_upgrade(&plan),
             lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self

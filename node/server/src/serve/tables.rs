@@ -44,8 +44,8 @@ impl Tables for TableService {
     }
 
     async fn sync_table(&self, request: Request<v1::SyncTableRequest>) -> Result<Response<v1::TableSummary>, Status> {
-        let v1::SyncTableRequest { ref table, compare, accept, prune } = *request.get_ref();
-        let roles = if compare || accept || prune { &[AccessRole::Define] } else { SEEING };
+        let v1::SyncTableRequest { ref table, compare, accept, prune, complete } = *request.get_ref();
+        let roles = if compare || accept || prune || complete { &[AccessRole::Define] } else { SEEING };
         let plan = self.0.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, roles);
         let kind = kind_of(&plan, table);
@@ -67,6 +67,10 @@ impl Tables for TableService {
         };
 
         let mut summary = synced?;
+        if complete {
+            self.0.tables.complete(table, deadline).await?;
+            summary = sync(LoadMode::Requested).await?;
+        }
         let has_changed_rows = summary.last_load.is_some_and(|load| load.changed + load.deleted > 0);
         if has_changed_rows && !rights.is_limited() {
             summary.warnings.extend(fills::advice_after_load(&plan, table));

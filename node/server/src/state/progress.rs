@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use featuregrid_actors::decode::{LogEndHistory, LogEndSample};
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::tables::LoaderLag;
 use featuregrid_archive::segments::FirstLoads;
 use featuregrid_base::clock;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -21,6 +22,7 @@ use tokio::sync::Notify;
 use super::outage::LogOutage;
 use super::rebuild::RebuildProgress;
 use super::sample_demand::SampleDemand;
+use super::table_lag::TableLag;
 
 #[derive(Debug, Default)]
 pub struct IngestProgress {
@@ -35,6 +37,8 @@ pub struct IngestProgress {
     pub rebuild: RebuildProgress,
     /// For each table whose first load has ended, the offset after that load.
     pub first_loads: Arc<FirstLoads>,
+    /// The lag of each table that is loaded from a topic.
+    pub table_lags: RwLock<BTreeMap<SourceId, Arc<TableLag>>>,
     /// Set if the node has started without brokers.
     outage: Option<LogOutage>,
     /// Whether any partition has halted.
@@ -228,6 +232,20 @@ impl IngestProgress {
         let known = self.known.read();
         let partitions = known.partitions.keys().copied().filter(|partition| partition.source() == source);
         self.ends.read().staleness(clock::monotonic(), partitions, applied)
+    }
+
+    /// The staleness that readers see. For a table from a topic, it includes a loader that is unusually far behind.
+    #[must_use]
+    pub fn served_staleness(&self, plan: &Plan, source: SourceId, applied: &OffsetVector) -> Option<Span> {
+        let of_log = self.staleness(source, applied)?;
+        if !plan.sources.has_table_log(source) {
+            return Some(of_log);
+        }
+
+        let lags = self.table_lags.read();
+        let Some(table) = lags.get(&source) else { return Some(of_log) };
+        let lag = table.at(&plan.sources[source], applied.get(PartitionId::of_table(source)))?;
+        Some(if lag > LoaderLag::USUAL { of_log.max(lag) } else { of_log })
     }
 
     /// Raises the known end offset of a partition.

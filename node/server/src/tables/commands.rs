@@ -12,7 +12,7 @@ use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_protocol::diagnostics::quotation::{QuotationPolicy, QuotingMessage};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::{LostRows, Plan, SourcePlan};
 use featuregrid_protocol::table_log::{LoadReport, LoaderCursor};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1;
@@ -97,7 +97,7 @@ impl NodeTables {
                 reason: reason.text_for(policy),
                 source: source.origin(),
                 loader: loader.map(|(node, _)| node.clone()).unwrap_or_default(),
-                lag_micros: loader.map_or(0, |(_, status)| status.lag.0),
+                lag_micros: self.lag(&source.name).or(loader.map(|(_, status)| status.lag)).unwrap_or_default().0,
                 log_end: last.end,
                 warnings: warnings(source, &last.cursor),
                 arrival_delay_micros: last.cursor.arrival_delay.map(|delay| delay.0),
@@ -289,11 +289,7 @@ fn last_load(LoadReport { time, loaded, changed, deleted, rejected, incomplete }
 }
 
 fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
-    let lost = cursor.retained_rows.map(|rows| {
-        let retained = if rows > 0 { format!("; {rows} rows that it lacks stay") } else { String::new() };
-        let advice = if source.has_row_key() { "; write a snapshot of all rows to it" } else { "" };
-        format!("retention has deleted records of the topic, so older rows may be absent{retained}{advice}")
-    });
+    let lost = retention_warning(source, cursor);
 
     // The rows of a dated table have timestamps, and are assumed to arrive within `delay` of them.
     let delay = source.table().and_then(|table| table.dated).map(|dated| dated.delay);
@@ -305,4 +301,20 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
     let ledger = &cursor.ledger;
     let of_ledger = ledger.warnings.iter().cloned().chain(ledger.erasure_warning());
     of_ledger.chain(ledger.topic.warnings(&source.name)).chain(lost).chain(late).collect()
+}
+
+fn retention_warning(source: &SourcePlan, cursor: &LoaderCursor) -> Option<String> {
+    let retained = match cursor.retained_rows {
+        Some(rows @ 1..) => format!("; {rows} rows that it lacks stay"),
+        _ => String::new(),
+    };
+    match source.past.lost_rows {
+        Some(LostRows { restored: None, .. }) => Some(LostRows::warning(&source.name) + &retained),
+        // A snapshot has replaced the deleted records.
+        Some(lost) if retained.is_empty() && cursor.ledger.topic.newest_lost <= Some(lost.newest) => None,
+        _ => cursor.retained_rows.map(|_| {
+            let advice = if source.has_row_key() { "; write a snapshot of all rows to it" } else { "" };
+            format!("retention has deleted records of the topic, so older rows may be absent{retained}{advice}")
+        }),
+    }
 }

@@ -7,7 +7,7 @@ use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::tables::{LoadError, TopicFingerprints, TopicOffsets, TopicState};
 use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent};
 use featuregrid_kafka::{KafkaCluster, TopicCleanup, topic_cleanup};
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
 use featuregrid_protocol::plan::Plan;
 use parking_lot::RwLock;
 
@@ -56,7 +56,23 @@ impl TopicSource {
 
     pub fn state(&mut self) -> Result<TopicState, LoadError> {
         let partitions = self.partitions()?;
-        let ends = self.log.ends(&partitions).map_err(failed)?;
+        let (id, ends) = self.ends_of(&partitions)?;
+        let cleanup = self.current_cleanup(partitions.first().copied().unwrap_or_default())?;
+        Ok(TopicState {
+            id,
+            ends,
+            tombstone_retention: cleanup.tombstone_retention,
+            has_retention: cleanup.has_retention,
+        })
+    }
+
+    /// The id and the end offsets of the topic. Unlike [`Self::state`], this does not request its settings.
+    pub fn ends(&self) -> Result<(TopicId, TopicOffsets), LoadError> {
+        self.ends_of(&self.partitions()?)
+    }
+
+    fn ends_of(&self, partitions: &[PartitionId]) -> Result<(TopicId, TopicOffsets), LoadError> {
+        let ends = self.log.ends(partitions).map_err(failed)?;
         // `current` is the topic's identity at the brokers, and `id` the one that the log has cached. With Kafka, this
         // log has only the table's topic.
         let current = self.log.identities().map_err(failed)?.pop();
@@ -66,14 +82,7 @@ impl TopicSource {
         if current.is_some_and(|current| current.id != id) {
             return Err(LoadError::RecordsLost);
         }
-
-        let cleanup = self.current_cleanup(first)?;
-        Ok(TopicState {
-            id,
-            ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),
-            tombstone_retention: cleanup.tombstone_retention,
-            has_retention: cleanup.has_retention,
-        })
+        Ok((id, ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect()))
     }
 
     /// How the topic of `partition` loses records. Kafka's settings are fetched if the cached ones have expired.

@@ -104,10 +104,11 @@ pub(super) struct OwnershipEventLoop {
 /// The first control entry, in case the cluster is new.
 fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, OwnershipTaskError> {
     let start_offsets = (settings.earliest)(plan)?;
-    let newest_deleted = (settings.newest_deleted)(plan, &start_offsets)?;
+    let mut newest_deleted = (settings.newest_deleted)(plan, &start_offsets)?;
     let ranges = settings.ranges;
     let definitions = settings.definitions.text().to_owned();
     let level = first_level();
+    newest_deleted.retain(|source, _| level >= FormatLevel::LOST_ROWS || !plan.sources.has_row_key(*source));
     // If retention has already deleted events, the entry records how recent they may have been.
     Ok(match newest_deleted.is_empty() {
         true => ControlChange::genesis(level, ranges, start_offsets, definitions),

@@ -49,7 +49,7 @@ pub(super) async fn sample(node: &Node) {
     let loaders = node.tables.statuses();
     let loader_samples = loaders.iter().map(|loader| {
         let state_name = loader.state().0;
-        (&*loader.table, state_name, loader.lag)
+        (&*loader.table, state_name, node.tables.lag(&loader.table).unwrap_or(loader.lag))
     });
     node.metrics.tables.set(LoaderStatus::STATES, loader_samples);
     node.metrics.tables.set_rows(&node.tables.ledgers());

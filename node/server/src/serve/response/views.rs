@@ -63,7 +63,9 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
                         return 0;
                     }
                     // An unknown staleness is sent as `i64::MAX`.
-                    let compute = || node.progress.staleness(stored.source, answer.token).map_or(i64::MAX, |age| age.0);
+                    let compute = || {
+                        node.progress.served_staleness(plan, stored.source, answer.token).map_or(i64::MAX, |age| age.0)
+                    };
                     *staleness_by_token[*index].get_or_insert_with(compute)
                 }));
             }

@@ -56,6 +56,7 @@ impl CallerRights<'_> {
         status.views.retain(|view| self.covers(ObjectKind::View, &view.name));
         status.partial_features.retain(|partial| self.sees_feature(&partial.view, &partial.feature));
         status.truncated_sources.retain(|source| self.sees_source(source));
+        status.sources_needing_upgrade.retain(|source| self.sees_source(source));
         status.imports.retain(|import| self.sees_source(&import.source));
         status.derived_sources.retain(|source, _| self.covers(ObjectKind::Source, source));
 

@@ -1,0 +1,54 @@
+//! The lag of a table behind its topic, shared by the thread that samples the topic and by the reads.
+
+use std::sync::Arc;
+
+use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::tables::{LoaderLag, TopicOffsets};
+use featuregrid_archive::segments::SegmentLog;
+use featuregrid_base::clock;
+use featuregrid_protocol::ids::{Offset, TopicId};
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::time::Span;
+use parking_lot::RwLock;
+
+#[derive(Debug)]
+pub struct TableLag {
+    log: Arc<SegmentLog>,
+    lag: RwLock<LoaderLag>,
+}
+
+impl TableLag {
+    #[must_use]
+    pub fn new(log: Arc<SegmentLog>) -> Self {
+        Self { log, lag: RwLock::default() }
+    }
+
+    pub fn note_sample(&self, source: &SourcePlan, at: MonotonicTime, topic: TopicId, ends: &TopicOffsets) {
+        self.lag.write().note_sample(at, topic, ends);
+        self.update(source);
+    }
+
+    /// The lag of a replica that has applied the table log up to `applied`; `None` if it is unknown.
+    pub fn at(&self, source: &SourcePlan, applied: Offset) -> Option<Span> {
+        let known = self.lag.read().at(clock::monotonic(), applied);
+        if known.is_some_and(|lag| lag <= LoaderLag::USUAL) {
+            return known;
+        }
+
+        // A segment may have arrived since the last sample.
+        self.update(source);
+        self.lag.read().at(clock::monotonic(), applied)
+    }
+
+    fn update(&self, source: &SourcePlan) {
+        let mut lag = self.lag.write();
+        self.log.of_last(|head| {
+            let is_served =
+                head.cursor.ledger.stage.is_none_or(|stage| !source.past.unserved_stages.contains(&stage.index));
+            if is_served {
+                lag.note_segment(head);
+            }
+        });
+        lag.update(clock::monotonic(), clock::wall());
+    }
+}

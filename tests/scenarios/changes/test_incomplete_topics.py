@@ -1,0 +1,142 @@
+"""Rows whose topic grows, is created again, loses records, or cannot be copied to the store."""
+
+import pytest
+from confluent_kafka import Producer, TopicPartition
+
+from derived_shop import listing, now
+from kafka_topics import Topic
+from priced_payments import ORDERS, PRICES, PricedPayments, grow, looking_up, order, payment, price
+from servers import WAIT, Servers, until
+
+PARTIAL = ["partial_coverage"]
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with Servers() as servers:
+        yield servers.kafka()
+
+
+@pytest.fixture
+def shop(servers, kafka):
+    return PricedPayments(servers, kafka)
+
+
+def test_row_stays_deleted_after_its_tombstone_has_left_a_new_partition(shop):
+    shop.orders.produce(map(order, range(3)))
+    shop.prices.produce([price("tea", 10)])
+    node = shop.start(ORDERS, PRICES)
+    for name, tombstone in (("orders", order(0, None)), ("prices", price("tea", None))):
+        topic = getattr(shop, name)
+        shop.sync(name)
+        grow(topic, 2)
+        topic.produce([tombstone], partition=1)
+        until("the row is deleted", lambda: shop.sync(name)["last_load"]["deleted"] == 1)
+        assert "partitions were added" in shop.warnings(name)
+        admin = topic.admin()
+        for deleted in admin.delete_records([TopicPartition(topic.name, 1, 1)]).values():
+            deleted.result()
+
+    node.kill()
+    node.start().ready()
+    for name in ("orders", "prices"):
+        assert "1 deleted rows stay deleted" in str(shop.sync(name, "--compare"))
+    assert (shop.read("ordered"), shop.read("prices", "item=tea")) == ((2, []), (None, []))
+    assert "loaded 1 absent rows" in str(shop.sync("orders", "--accept"))
+
+
+def test_backlog_of_a_table_is_merged_by_time(shop):
+    grow(shop.prices, 2)
+    node = shop.start(PRICES)
+    shop.sync("prices")
+    node.stop()
+    # Records from before the last load all get the same version time, so their order decides.
+    old = now() - 600_000
+    versions = [("tea", 1, 0), ("tea", 2, 1), ("cup", 1, 1), ("cup", 2, 0)]
+    shop.prices.produce(price(item, value, old + at, partition=to) for at, (item, value, to) in enumerate(versions))
+    node.start().ready()
+    shop.sync("prices")
+    assert [shop.read("prices", f"item={it}")[0] for it in ("tea", "cup")] == [2, 2]
+
+
+def test_unfinished_snapshot_in_a_new_topic_deletes_no_row(shop, kafka):
+    shop.orders.produce(map(order, range(10)))
+    node = shop.start(ORDERS)
+    shop.sync("orders")
+    node.stop()
+    shop.orders.delete()
+    shop.orders = Topic(kafka, name=shop.orders.name)
+    shop.orders.produce(map(order, range(6)))
+    node.start().ready()
+    assert "lacked 4 rows" in str(shop.sync("orders"))
+    assert shop.read("ordered") == (10, [])
+
+    shop.orders.produce([order(0, "paid"), *map(order, range(6, 9))])
+    assert "lacked 1 rows" in str(shop.sync("orders", "--compare"))
+    assert shop.read("ordered") == (9, [])
+    assert shop.sync("orders", "--accept")["warnings"] == []
+    assert shop.read("ordered") == (8, [])
+
+
+@pytest.mark.parametrize("when", ["before the cluster", "before apply", "in an outage"])
+def test_lost_changes_give_partial_coverage_until_a_snapshot_is_confirmed(shop, when):
+    parts = ORDERS, looking_up("ordered", "open")
+    if when == "in an outage":
+        shop.start(*parts)
+        shop.sync("orders")
+        shop.node.stop()
+    shop.orders.produce(map(order, range(10)))
+    shop.orders.delete_records(9 / 10)
+    if when == "before the cluster":
+        shop.start(*parts)
+    elif when == "before apply":
+        shop.start()
+        assert "--complete" in shop.apply(*parts)
+    else:
+        shop.node.start().ready()
+        until("the loss is recorded", lambda: "--complete" in shop.warnings("orders"))
+    shop.sync("orders")
+    assert shop.read("ordered") == (1, PARTIAL)
+    shop.payments.produce([payment(now())])
+    shop.node.command("apply", shop.file, "--rebuild", "ordered", *WAIT)
+    assert shop.read("ordered") == (1, PARTIAL)
+
+    shop.orders.produce(map(order, range(10)))
+    assert shop.sync("orders", "--accept", "--complete")["warnings"] == []
+    shop.node.kill()
+    shop.node.start().ready()
+    shop.sync("orders", "--compare")
+    assert shop.read("ordered") == (10, [])
+    assert shop.repaired() == (1, PARTIAL)
+
+
+def test_max_staleness_refuses_only_the_rows_that_are_behind_their_topic(shop, s3):
+    shop.store = f"{s3.url}/shop"
+    shop.orders.produce([order(1)])
+    shop.prices.produce([price("tea", 10)])
+    node = shop.start(ORDERS, PRICES)
+    shop.sync("prices")
+    # The offsets of an aborted transaction have no row, and must not look like lag.
+    producer = Producer(shop.prices.client | {"transactional.id": shop.prices.name})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce(shop.prices.name, **price("tea", 99))
+    producer.flush()
+    producer.abort_transaction()
+    until("the marker is written", lambda: shop.prices.ends() == [3])
+    for name in ("orders", "prices"):
+        shop.sync(name)
+
+    def is_fresh(*read):
+        return node.command("get", *read, "--max-staleness", "1s", check=False).returncode == 0
+
+    s3("pause")
+    shop.orders.produce([order(1, "paid")])
+    until("the reply is stale", lambda: node.json("get", "ordered", "user=u1")[0]["staleness_ms"] > 5000)
+    assert not is_fresh("ordered", "user=u1")
+    assert listing(node, "orders")["lag_micros"] > 5_000_000
+    until("the quiet table is fresh", lambda: is_fresh("prices", "item=tea"))
+
+    s3("resume")
+    until("the rows are fresh", lambda: is_fresh("ordered", "user=u1"))
+    assert shop.read("ordered") == (0, [])

@@ -182,6 +182,11 @@ backfill:
   # Range: 1s to 6h, or off. Default: 1m. Flag: --backfill-repair.
   repair: 1m
 
+  # The average number of repairs that the cluster may run in a day. Up to 8 are saved up. A long repair uses one for every 15
+  # minutes.
+  # Range: 1 to 1000000. Default: 4.
+  repairs_per_day: 4
+
 serve:
   # Address of the gRPC API, which the command line uses, too.
   # Range: HOST:PORT; port 0 takes a free one. Default: 127.0.0.1:7450. Flag: --listen.

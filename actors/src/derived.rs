@@ -13,19 +13,26 @@
 //! - `evaluator` decides which reads an event needs and what their answers mean, for the loader and for fills.
 //! - `event` tracks the progress of one event's lookups.
 //! - `loader` batches the reads, and `partition` turns the parent's records into the files of the derived log.
-//! - `repair` decides when marked values are recomputed.
+//! - `repair` finds the marked values to recompute, and `repair_schedule` decides when, within a `repair_budget`.
+//! - `lost_hits` reports the values that a fill no longer finds.
 
 mod evaluator;
 mod event;
 mod loader;
+mod lost_hits;
 mod partition;
 mod read_time;
 mod repair;
+mod repair_budget;
+mod repair_schedule;
 
 pub use self::evaluator::{LookupEvaluator, LookupRead};
 pub use self::event::EventLookups;
 pub use self::loader::{DerivedLoader, LookupBatch};
-pub use self::repair::{DueRepair, RepairSchedule};
+pub use self::lost_hits::LostHits;
+pub use self::repair::DueRepair;
+pub use self::repair_budget::RepairBudget;
+pub use self::repair_schedule::{RepairDelay, RepairEnd, RepairSchedule};
 
 #[cfg(test)]
 mod tests;

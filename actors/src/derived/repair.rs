@@ -1,5 +1,4 @@
-//! Decides whether a derived source needs a repair, and when the repair may begin (`docs/internals/protocols.md`,
-//! section L, rule R11).
+//! Decides whether a derived source needs a repair (`docs/internals/protocols.md`, section L, rule R11).
 //!
 //! A derived source adds looked-up values to its events, and stores them in the *derived log*, a series of files called
 //! segments. An approximate value is *marked*, for example as *unfilled* if its view was not ready to be read. The
@@ -21,15 +20,8 @@ use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{LookupInput, ViewPlan};
 use featuregrid_protocol::table_log::SegmentHead;
-use featuregrid_protocol::time::Span;
 
 use crate::ownership::control::ActivationHistory;
-use crate::ports::MonotonicTime;
-
-/// The longest pause between repairs. Pauses grow because each repair rereads the past of its views.
-const PAUSE_MAX: Span = Span::seconds(6 * 3600);
-/// The pause between two attempts to complete a change, if other repairs are off.
-const RETRY_PAUSE: Span = Span::seconds(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueRepair {
@@ -39,6 +31,8 @@ pub struct DueRepair {
     /// they look up get unfilled values, so the change is complete only after a repair. Holds the control entry of the
     /// last fill.
     pub completes: Option<ControlIndex>,
+    /// Whether a user has requested the last fill, or a backfill after it.
+    pub follows_request: bool,
 }
 
 impl DueRepair {
@@ -80,7 +74,9 @@ impl DueRepair {
         let has_unfilled = cursors
             .iter()
             .any(|(partition, cursor)| reaches_entry(history, *partition, cursor.unfilled_until, last_fill));
-        Some(Self { views, completes: has_unfilled.then_some(last_fill) })
+        let mut since_fill = history.iter().rev().take_while(|activation| activation.index >= last_fill);
+        let follows_request = since_fill.any(|activation| activation.plan.requested_backfill().is_some());
+        Some(Self { views, completes: has_unfilled.then_some(last_fill), follows_request })
     }
 }
 
@@ -108,54 +104,4 @@ pub(super) fn cursor_under(history: &ActivationHistory, partition: PartitionId, 
         cursor.unfilled_until = head.end;
     }
     cursor
-}
-
-/// Spaces the repairs of one source.
-#[derive(Clone, Debug)]
-pub struct RepairSchedule {
-    /// The initial pause between repairs. `None` allows only the repairs that complete a change.
-    first_pause: Option<Span>,
-    last: Option<LastRepair>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct LastRepair {
-    ended: MonotonicTime,
-    pause: Span,
-    completes: Option<ControlIndex>,
-}
-
-impl RepairSchedule {
-    #[must_use]
-    pub fn new(first_pause: Option<Span>) -> Self {
-        Self { first_pause, last: None }
-    }
-
-    #[must_use]
-    pub fn allows(&self, now: MonotonicTime, due: &DueRepair) -> bool {
-        let completes_change = due.completes.is_some();
-        if !completes_change && self.first_pause.is_none() {
-            return false;
-        }
-
-        let Some(last) = self.last else { return true };
-        // The first attempt to complete a change does not wait for the pause.
-        let is_first_attempt = completes_change && last.completes != due.completes;
-        is_first_attempt || now - last.ended >= last.pause
-    }
-
-    /// Records an attempt, whatever its outcome. The pause doubles if this repair began within twice the last pause and
-    /// completes no change. Otherwise the pause is reset.
-    pub fn note(&mut self, began: MonotonicTime, ended: MonotonicTime, due: &DueRepair) {
-        let mut pause = self.first_pause.unwrap_or(RETRY_PAUSE);
-        if let Some(last) = self.last
-            && due.completes.is_none()
-        {
-            let doubled = last.pause + last.pause;
-            if began - last.ended < doubled {
-                pause = doubled.min(PAUSE_MAX);
-            }
-        }
-        self.last = Some(LastRepair { ended, pause, completes: due.completes });
-    }
 }

@@ -109,6 +109,7 @@ pub struct NodeConfig {
     pub backfill_rate: Option<u32>,
     /// `backfill.repair`; `None` if repairs are off.
     pub repair_pause: Option<Span>,
+    pub repairs_per_day: u32,
     pub local_retention: LocalRetention,
     /// `serve.listen`
     pub listen: String,
@@ -214,6 +215,10 @@ impl NodeConfig {
             history: text("store.url").and_then(|_| history(effective)),
             local_retention: local_retention(effective),
             repair_pause: effective.get("backfill.repair").and_then(|text| Span::parse(text).ok()),
+            repairs_per_day: effective
+                .get("backfill.repairs_per_day")
+                .and_then(|text| text.parse().ok())
+                .ok_or_else(|| missing("backfill.repairs_per_day"))?,
             backfill_rate: effective.get("backfill.rate").and_then(|text| text.parse().ok()),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
             feast: listen("serve.feast").filter(|address| address.is_explicit || is_feast_on_by_default),

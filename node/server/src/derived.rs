@@ -39,6 +39,7 @@ use featuregrid_protocol::table_log::SegmentHead;
 use featuregrid_protocol::time::Span;
 
 use crate::backfill::NodeBackfills;
+use crate::erasure::ErasureService;
 use crate::routing::LoaderStatus;
 use crate::services::NodeServices;
 use crate::tables::NodeTables;
@@ -51,11 +52,13 @@ pub(crate) struct DerivedSources {
     pub(crate) services: Arc<NodeServices>,
     pub(crate) backfills: Arc<NodeBackfills>,
     pub(crate) tables: Arc<NodeTables>,
+    pub(crate) erasures: Arc<ErasureService>,
     pub(crate) registry: Option<RegistryClient>,
     /// The memory limit of one loader for records that wait for their lookups.
     pub(crate) buffer_bytes: usize,
     /// The setting `backfill.repair`; `None` if repairs are off.
     pub(crate) repair_pause: Option<Span>,
+    pub(crate) repairs_per_day: u32,
 }
 
 impl DerivedSources {

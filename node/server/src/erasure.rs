@@ -23,6 +23,7 @@ mod unknown_keys;
 mod verify;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use featuregrid_protocol::ids::ControlIndex;
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub(crate) struct ErasureService {
     pub(crate) local: LocalData,
     /// The latest erasure that was seen complete; `None` before the first poll.
     complete: Mutex<Option<ControlIndex>>,
+    /// Whether the last poll has found an erasure for which the stored objects are ready to be rewritten.
+    needs_rewrite: AtomicBool,
     /// The cached status, while all erasures are complete.
     settled: Mutex<SettledErasures>,
     /// Allows one erasure request at a time, so that one does not resume the table loaders that another has paused.
@@ -54,6 +57,7 @@ impl ErasureService {
             tables,
             local,
             complete: Mutex::default(),
+            needs_rewrite: AtomicBool::default(),
             settled: Mutex::default(),
             proposals: Semaphore::new(1),
             searches: Semaphore::new(1),

@@ -107,6 +107,7 @@ pub struct NodeSettings {
     pub backfill_rate: Option<u32>,
     /// The setting `backfill.repair`; `None` disables repairs.
     pub repair_pause: Option<Span>,
+    pub repairs_per_day: u32,
     pub local_retention: retention::LocalRetention,
     /// The S3 options for tables whose files are in a bucket.
     pub s3: S3Options,
@@ -142,6 +143,7 @@ impl NodeSettings {
             backfill_rate: None,
             local_retention: retention::LocalRetention::default(),
             repair_pause: Some(Span::seconds(60)),
+            repairs_per_day: 4,
             s3: S3Options::default(),
             health: HealthSettings::default(),
         }

@@ -194,6 +194,7 @@ impl<'c> PreparedNode<'c> {
             backfill_rate: config.backfill_rate,
             local_retention: config.local_retention,
             repair_pause: config.repair_pause,
+            repairs_per_day: config.repairs_per_day,
             s3: store.s3,
             health: config.health,
         };

@@ -83,6 +83,7 @@ class Deployment(contextlib.ExitStack):
         self.panics.mkdir()
         self.env = {"FEATUREGRID_CONSOLE__LISTEN": "off", "FEATUREGRID_PANIC_FOLDER": str(self.panics)}
         self.env[f"FEATUREGRID_CONNECTIONS__{CONNECTION.upper()}__URL"] = f"file://{self.exports}"
+        self.env["FEATUREGRID_BACKFILL__REPAIRS_PER_DAY"] = "1000000"
         # The flags that actions add or change, by name.
         self.settings = {REPAIR: "off"} if program_has("serve", REPAIR) else {}
         self.file = folder / "node.yaml"

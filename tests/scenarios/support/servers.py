@@ -161,6 +161,9 @@ class Node:
         command = [*self.prefix, self.program, "serve", "--data", self.data, *ports, *self.flags]
         # Nodes would compete for the default port of the console. A variable that is None in `env` is not set.
         env = {"FEATUREGRID_CONSOLE__LISTEN": "off" if self.program == PROGRAM else None} | os.environ | self.env
+        if self.program != PROGRAM:
+            # Earlier releases refuse an unknown setting.
+            env.pop("FEATUREGRID_BACKFILL__REPAIRS_PER_DAY", None)
         env = {name: value for name, value in env.items() if value is not None}
         with open(self.log_file, "a") as log:
             self.process = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log, env=env)

@@ -39,6 +39,7 @@ fn defaults_equal_the_constants() {
         backfill_rate: None,
         local_retention: LocalRetention::default(),
         repair_pause: Some(Span::seconds(60)),
+        repairs_per_day: 4,
         max_reads: featuregrid_admission::MAX_READS,
         outage_staleness: None,
         listen: ADDRESS.to_owned(),

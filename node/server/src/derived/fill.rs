@@ -289,6 +289,10 @@ impl RunningFill<'_> {
 
             crash::at(CrashPoint::InFill);
             tracing::info!(source = fills.source, lookups = fill_index.computed, "the fill is complete");
+            // `featuregrid tables` shows the warnings only until the next fill.
+            for warning in &fill_index.warnings {
+                tracing::warn!(source = fills.source, "{warning}");
+            }
             Ok(fills.publish(backfill.index, &fill_index)?)
         }));
 

@@ -135,7 +135,7 @@ fn add_statuses(summary: &mut v1::TableSummary, statuses: &[(String, LoaderStatu
     let mut nodes = BTreeSet::new();
     for (node, status) in statuses.iter().filter(|(_, status)| status.table == *name) {
         match &status.outcome {
-            // The repair has failed permanently, so it is no longer shown as about to complete a change.
+            // The repair has failed or must wait, so it is no longer shown as about to complete a change.
             Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
                 derived.completes_change = false;
                 warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));

@@ -12,6 +12,7 @@
 //! - `rewritten`: the other objects are clean.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use featuregrid_actors::erasure::{ErasureState, poll_pause};
 use featuregrid_actors::ports::ObjectKey;
@@ -37,6 +38,11 @@ impl ErasureService {
         let plan = self.services.plans.latest();
         let oldest = plan.erasures.all().iter().find(|erasure| erasure.index > complete);
         oldest.map_or(Span(0), |erasure| (clock::wall() - erasure.request.time).max(Span(0)))
+    }
+
+    /// Whether a pass over the stored objects is due or running, which a fill would interrupt.
+    pub(crate) fn needs_rewrite(&self) -> bool {
+        self.needs_rewrite.load(Ordering::Relaxed)
     }
 
     fn last_complete(&self) -> ControlIndex {
@@ -75,6 +81,7 @@ impl ErasureService {
             if let Ok(state) = self.poll().await {
                 let complete = state.complete().max(self.last_complete());
                 *self.complete.lock() = Some(complete);
+                self.needs_rewrite.store(state.store.archived > state.store.rewritten, Ordering::Relaxed);
                 if complete >= latest {
                     return;
                 }

@@ -194,13 +194,22 @@ impl Node {
         let usage = UsageTracker::new(Arc::clone(&services));
         let backfills = NodeBackfills::new(Arc::clone(&services), settings.backfill_rate);
         let tables = NodeTables::new(Arc::clone(&services), Arc::clone(&backfills));
+        let local_data = LocalData {
+            services: Arc::clone(&services),
+            data: Arc::clone(&settings.data),
+            dead_letters: Arc::clone(&dead_letters),
+            dead_letter_file: Arc::clone(&dead_letter_file),
+        };
+        let erasures = ErasureService::new(Arc::clone(&services), Arc::clone(&tables), local_data);
         let derived = Arc::new(DerivedSources {
             services: Arc::clone(&services),
             backfills: Arc::clone(&backfills),
             tables: Arc::clone(&tables),
+            erasures: Arc::clone(&erasures),
             registry: settings.schema_registry.clone(),
             buffer_bytes: settings.sinks.buffer_bytes,
             repair_pause: settings.repair_pause,
+            repairs_per_day: settings.repairs_per_day,
         });
         let sinks = NodeSinks::new(SinkContext {
             services: Arc::clone(&services),
@@ -212,13 +221,6 @@ impl Node {
             table_waits: TableWaits::new(Arc::clone(&tables)),
             loading: Mutex::default(),
         });
-        let local_data = LocalData {
-            services: Arc::clone(&services),
-            data: Arc::clone(&settings.data),
-            dead_letters: Arc::clone(&dead_letters),
-            dead_letter_file: Arc::clone(&dead_letter_file),
-        };
-        let erasures = ErasureService::new(Arc::clone(&services), Arc::clone(&tables), local_data);
 
         let peer_service: Arc<dyn PeerRequests> = Arc::new(PeerService {
             router: Arc::clone(router),

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator, LostHits};
 use featuregrid_archive::FilledLookups;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::derived::{LookupValue, RecordLookups};
@@ -132,7 +132,18 @@ impl<'a> LookupPass<'a> {
         let mut answers = PastAnswers::new(self.sources, self.id);
         // A fill with no times to recompute only repairs approximate values.
         let is_repair = self.fill.is_some_and(|fill| fill.times().is_none());
-        self.run_with(groups, prepared, &mut |evaluator, events| answers.complete(evaluator, events))?;
+        let subject = format!("source `{}`", self.source.name);
+        let mut lost_hits = LostHits::new(self.sources.plan, self.id);
+        self.run_with(groups, prepared, &mut |evaluator, events| {
+            answers.complete(evaluator, events)?;
+            lost_hits.add(events);
+            Ok(())
+        })?;
+
+        for warning in lost_hits.warnings() {
+            prepared.warnings.insert(warning, subject.clone());
+        }
+        // The marked events of a repair are no sample of all events, so their share of misses means nothing.
         if !is_repair {
             answers.warn_of_misses(prepared);
         }

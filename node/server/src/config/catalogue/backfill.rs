@@ -33,4 +33,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             help: "The first pause between two repairs of a derived source, or off",
         }),
     },
+    SettingSpec {
+        name: "backfill.repairs_per_day",
+        kind: SettingKind::Count(1, 1_000_000),
+        default: Some("4"),
+        meaning: "The average number of repairs that the cluster may run in a day. Up to 8 are saved up. A long repair \
+            uses one for every 15 minutes.",
+        range: "1 to 1000000",
+        flag: None,
+    },
 ];

@@ -12,6 +12,7 @@
 //! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, `explain`
 //! describes what could not be used, and [`LogEndHistory`] bounds staleness.
 
+mod before_image;
 mod connect;
 mod encoding;
 mod explode;

@@ -21,6 +21,7 @@
 //! - The embedded log: `topic_eraser` removes erased records, and `topic_compactor` replaced ones. `rejected_rows`
 //!   finds the rows that a new table would lack after a compaction.
 
+mod before_images;
 mod check;
 mod compare;
 mod current_rows;
@@ -257,7 +258,10 @@ impl TableLoader {
 
 /// A hash of the definitions under which a stored position is valid. Lower format levels hash only the topic or path.
 fn rules_hash(source: &SourcePlan, table: &ViewPlan) -> u64 {
-    let text = if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
+    let mut text = if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
+    if !table_of(source).keeps_before {
+        text += "\nkeep_before: false";
+    }
     // A table has a single measure, whose id hashes all settings that the stored rows depend on.
     let stored_rows_id = table.measures[0].id;
     xxh3_64_with_seed(text.as_bytes(), stored_rows_id.0)

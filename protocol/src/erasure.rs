@@ -8,6 +8,7 @@
 mod list;
 pub mod rewritten;
 mod progress;
+mod reach;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 pub use self::list::ErasureList;
 pub use self::progress::{ErasureProgress, NodeErasureProgress, RewriteCheckpoint};
+pub use self::reach::ErasureReach;
 use crate::ids::{ControlIndex, Offset, SourceId, TopicId};
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
@@ -94,4 +96,5 @@ pub struct Erasure {
     pub at: OffsetVector,
     /// The number of sources at the activation. `at` does not apply to sources that were added later.
     pub sources: usize,
+    pub reach: ErasureReach,
 }

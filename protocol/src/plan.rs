@@ -20,6 +20,7 @@
 //! - The *tail* of a window is its old end, and the *head* its new end.
 
 mod backfill;
+mod before_image;
 mod calendar;
 mod coverage;
 mod derived_feature;

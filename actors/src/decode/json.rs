@@ -9,6 +9,7 @@
 //! (version 1) or lenient (version 2) conversions.
 
 pub(super) mod lenient;
+pub(super) mod blank;
 mod scanner;
 mod surrogates;
 mod visitor;

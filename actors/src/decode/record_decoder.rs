@@ -203,6 +203,11 @@ impl RecordDecoder {
     }
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
+        // The rows must be the same before and after a rewrite has blanked the record's before image.
+        let blanked = if self.erasures.rows_use_before { self.erasure_matcher().blanked(record) } else { None };
+        let blanked = blanked.as_ref().map(|content| record.with_content(content));
+        let record = blanked.as_ref().unwrap_or(record);
+
         // A record is erased if it belongs to an erased key, or if its remains, which have no payload, are already
         // stored in its place. `skip_record` returns `None` for a record that it leaves to the classifier.
         let may_be_erased = self.has_erasures() || record.payload.is_none();

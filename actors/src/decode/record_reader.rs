@@ -8,6 +8,7 @@ use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::plan::{EarlierFormat, Plan, SourcePlan, UndatedPolicy};
 use featuregrid_protocol::time::Timestamp;
 
+use super::before_image::BeforeImages;
 use super::extract::FieldExtractor;
 use super::field::DecodedField;
 use super::record::{DeadReason, RawRecord, RecordOutcome};
@@ -17,6 +18,7 @@ pub(super) struct RecordReader {
     pub(super) plan: Arc<Plan>,
     pub(super) partition: PartitionId,
     pub(super) extractor: FieldExtractor,
+    pub(super) before_images: Option<Box<BeforeImages>>,
     /// The offsets whose records have the format that `extractor` was built for. Empty until the first record.
     format_offsets: Range<Offset>,
     /// Whether the records come from a log rather than files. Only then can the `undated` policy reject a record
@@ -27,13 +29,12 @@ pub(super) struct RecordReader {
 impl RecordReader {
     pub(super) fn new(plan: Arc<Plan>, partition: PartitionId) -> Self {
         let extractor = FieldExtractor::new(source_of(&plan, partition), partition);
-        Self { plan, partition, extractor, format_offsets: 0..0, reads_log: false }
+        let before_images = BeforeImages::new(source_of(&plan, partition), partition);
+        Self { plan, partition, extractor, before_images, format_offsets: 0..0, reads_log: false }
     }
 
     pub(super) fn switch(&mut self, plan: Arc<Plan>) {
-        self.extractor = FieldExtractor::new(source_of(&plan, self.partition), self.partition);
-        self.format_offsets = 0..0;
-        self.plan = plan;
+        *self = Self { reads_log: self.reads_log, ..Self::new(plan, self.partition) };
     }
 
     /// The partition's source in the active plan.
@@ -87,7 +88,9 @@ impl RecordReader {
         if !earlier.is_empty() {
             let source = source_of(&self.plan, self.partition);
             let format = remaining.first().map_or(&source.format, |old| &old.format).clone();
-            self.extractor = FieldExtractor::new(&SourcePlan { format, ..source.clone() }, self.partition);
+            let source = SourcePlan { format, ..source.clone() };
+            self.extractor = FieldExtractor::new(&source, self.partition);
+            self.before_images = BeforeImages::new(&source, self.partition);
         }
     }
 }

@@ -190,7 +190,9 @@ impl PartitionLoader {
             }
         }
 
-        let content = remains.unwrap_or(copy);
+        // The parent may be newer than an erasure, so that no rewrite of this segment follows.
+        let blanked = || self.parent.erasure_matcher().blanked(&record.with_content(&copy));
+        let content = remains.or_else(blanked).unwrap_or(copy);
         let bytes = size_of::<PendingRecord>()
             + content.bytes()
             + events.iter().flatten().map(EventLookups::bytes).sum::<usize>();

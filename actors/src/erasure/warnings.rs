@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use featuregrid_protocol::plan::{NamedKey, Plan, RecordPart, SourcePlan};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::plan::{FieldPlan, NamedKey, PathStep, Plan, RecordPart, SourcePlan};
 
 /// The warning for an erased join key that the definitions no longer have (see `ErasureRules::lost_join_keys`).
 #[must_use]
@@ -26,6 +27,28 @@ pub fn shared_record_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<
             let effect = "whole records are erased, so other entities lose these events in training sets and rebuilds";
             warnings.push(format!("source `{}` {cause}; {effect}", source.name));
         }
+    }
+    warnings
+}
+
+/// One warning for each source in which an erasure of these join keys leaves the old rows in the changes of others.
+#[must_use]
+pub fn before_image_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for source in plan.sources.iter().filter(|source| source.has_topic()) {
+        let keys = source.past.keys.declared.iter().filter(|key| join_keys.contains(&key.join_key));
+        let Some(image) = keys.flat_map(|key| key.fields(source)).find_map(FieldPlan::before_image) else { continue };
+        let remedy = match source.before_readers().next() {
+            Some(field) => format!("remove the field `{}`, which reads them", field.name),
+            None if source.level < FormatLevel::ERASED_BEFORE_IMAGES => "run `featuregrid upgrade`".to_owned(),
+            None => continue,
+        };
+        warnings.push(format!(
+            "{} `{}` keeps the old rows in `{}`; if `featuregrid erase verify` finds any, {remedy}, and erase the keys again",
+            source.noun(),
+            source.name,
+            PathStep::join(&image)
+        ));
     }
     warnings
 }

@@ -66,6 +66,7 @@ impl PageOwners {
         });
         let record = RawRecord::from(&version.record);
         decoder.schemas().load(&record, schema)?;
-        Ok(decoder.erasure_matcher().erasure_of(&record).is_some())
+        let mut matcher = decoder.erasure_matcher();
+        Ok(matcher.erasure_of(&record).is_some() || matcher.has_erased_image(&record))
     }
 }

@@ -5,7 +5,7 @@
 //! `head.end` is the end of that log, and the *ledger* is the loader's record of what it has loaded.
 //!
 //! 1. The loader is *held* (paused), so that the erasure takes effect at a known end of the log. For a source with
-//!    `row_key`, `prepare_erasure` first deletes the affected rows.
+//!    `row_key`, `prepare_erasure` first deletes the affected rows, and blanks their before images in other rows.
 //! 2. If the erasure is activated, `note_erasures` updates the ledger.
 //! 3. Otherwise `restore_unerased_rows` requests a *comparison*: a load that reads the whole source again, and writes
 //!    whatever differs from the table. This brings the deleted rows back.
@@ -18,7 +18,7 @@ use featuregrid_protocol::erasure::{ErasureRequest, HeldTable, HeldTopic};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::table_log::{PreparedErasure, RecordVersion, SourcePosition};
+use featuregrid_protocol::table_log::{PreparedErasure, RecordVersion, SourcePosition, TableRecord};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::linker::RowLinker;
@@ -27,6 +27,7 @@ use super::spool::deletion;
 use super::trial::VersionDecoder;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader};
+use crate::decode::RecordHeaders;
 
 /// How long after preparing an erasure a periodic load may restore the deleted rows. Until then the erasure may still
 /// be activated, even if another loader has replaced the held one.
@@ -44,7 +45,7 @@ impl TableLoader {
         request: &ErasureRequest,
     ) -> Result<HeldTable, LoadError> {
         if self.plan.sources.has_row_key(self.source) && self.head.end > 0 && !enabled(Mutation::X8KeepsRows) {
-            self.delete_requested_rows(ports, request)?;
+            self.clean_rows(ports, request)?;
         }
 
         let reads_topic = self.source_plan().files().is_none();
@@ -52,9 +53,9 @@ impl TableLoader {
         Ok(HeldTable { log_end: self.head.end, topic: topic.map(|state| HeldTopic { id: state.id, ends: state.ends }) })
     }
 
-    /// Appends a deletion for each row of the requested keys. The ledger notes this, in case the rows must be restored.
-    fn delete_requested_rows(&mut self, ports: &impl LoaderPorts, request: &ErasureRequest) -> Result<(), LoadError> {
-        let rows = self.rows_of_keys(ports, request)?;
+    /// Removes the requested keys from the stored rows. The ledger notes this, in case the rows must be restored.
+    fn clean_rows(&mut self, ports: &impl LoaderPorts, request: &ErasureRequest) -> Result<(), LoadError> {
+        let changes = self.cleaning_changes(ports, request)?;
         let prepared = PreparedErasure { time: request.time, first: self.head.end, began: ports.now() };
         let mut writer = SegmentWriter::new(ports, self);
         writer.cursor.has_deletion = true;
@@ -62,15 +63,20 @@ impl TableLoader {
         // effect at the time of their load, which is written as `None`.
         writer.cursor.ledger.versions.newest = None;
         writer.cursor.ledger.prepared_erasures.push(prepared);
-        for key in &rows {
-            writer.push(deletion(key))?;
+        for change in changes {
+            writer.push(change)?;
         }
         writer.flush()?;
         Ok(())
     }
 
-    /// The canonical row keys of the stored records that belong to a key of the request.
-    fn rows_of_keys(&self, ports: &impl LoaderPorts, request: &ErasureRequest) -> Result<Vec<Vec<u8>>, LoadError> {
+    /// A deletion for each stored row of the requested keys, and a blanked copy of each row with one of these keys in its
+    /// before image.
+    fn cleaning_changes(
+        &self,
+        ports: &impl LoaderPorts,
+        request: &ErasureRequest,
+    ) -> Result<Vec<TableRecord>, LoadError> {
         let mut decoder =
             VersionDecoder::new(&Arc::new(self.plan.erasure_rules().erasing_all(request)), self.source, ports.now());
         let mut found = Vec::new();
@@ -78,10 +84,14 @@ impl TableLoader {
             for batch in ports.stored_keys(range, self.head.end)?.chunks(RowLinker::BATCH_RECORDS) {
                 let hashes = Vec::from_iter(batch.iter().map(|row| row.hash));
                 for row in ports.stored_records(&hashes, self.head.end)? {
-                    let record = RecordVersion::decode(&row.version)?.record;
+                    let mut record = RecordVersion::decode(&row.version)?.record;
                     decoder.load_schemas(ports, &record)?;
                     if decoder.erasure_of(&record).is_some() {
-                        found.push(row.key);
+                        found.push(deletion(&row.key));
+                    } else if decoder.blanking_erasure(&record).is_some() {
+                        decoder.blank(&mut record);
+                        record.add_header(RecordHeaders::ROW_KEY, row.key);
+                        found.push(record);
                     }
                 }
             }

@@ -49,6 +49,7 @@ impl TopicDecoder {
             copy.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
         }
         self.versions.load_schemas(ports, &copy)?;
+        self.blank_unwanted_image(partition, record, &mut copy);
 
         // `skips_erased` is always true, except under a deliberate bug of the simulator.
         let erasure = self.versions.erasure_of(&copy).filter(|_| skips_erased());

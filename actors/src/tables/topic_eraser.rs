@@ -142,10 +142,10 @@ impl TopicEraser {
         }
     }
 
-    /// The placeholder that replaces a record, or `None` if the record stays as it is.
+    /// The placeholder or the blanked copy that replaces a record, or `None` if the record stays as it is.
     pub fn remains(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> Option<TableRecord> {
         if !(record.is_erased() || self.is_erased(partition, record) || self.deletes_erased_row(partition, record)) {
-            return None;
+            return self.blanked(partition, record);
         }
 
         let mut remains = TableRecord::default();
@@ -168,6 +168,28 @@ impl TopicEraser {
             }
         }
         Some(remains)
+    }
+
+    /// Whether any source of the topic finds an erased key in the record's before image.
+    pub fn has_erased_image(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
+        self.decoders(partition).any(|decoder| decoder.erasure_matcher().has_erased_image(record))
+    }
+
+    fn decoders(&mut self, partition: PartitionId) -> impl Iterator<Item = &mut RecordDecoder> {
+        let of_tables = self.tables.iter_mut().map(|table| &mut table.decoders[table.format]);
+        self.events.get_mut(&partition).into_iter().chain(of_tables)
+    }
+
+    /// The record without the before image of an erased key, unless a source of the topic reads that image.
+    fn blanked(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> Option<TableRecord> {
+        let as_event = self.events.get_mut(&partition).and_then(|decoder| decoder.erasure_matcher().blanked(record));
+        let blanked = as_event.or_else(|| self.tables.iter_mut().find_map(|table| table.blanked(partition, record)))?;
+
+        let sources = Vec::from_iter(self.decoders(partition).map(|decoder| decoder.source_plan()));
+        let images = Vec::from_iter(sources.iter().flat_map(|source| source.before_images()));
+        let mut fields = sources.iter().filter(|source| !source.past.is_pending).flat_map(|source| source.slots());
+        let is_read = fields.any(|field| images.iter().any(|image| field.reads(image)));
+        (!is_read).then_some(blanked)
     }
 
     /// Whether the record's only effect is to delete a row whose versions are all erased.
@@ -222,6 +244,12 @@ impl TableOfTopic {
             }
         }
         Ok(())
+    }
+
+    fn blanked(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> Option<TableRecord> {
+        let mut matcher = self.decoders[self.format].erasure_matcher();
+        matcher.blanking_erasure(record).filter(|erasure| self.loader.precedes(erasure, partition.number(), record))?;
+        Some(TableRecord { payload: Some(matcher.blanked_payload(record)?), ..record.content() })
     }
 
     /// The row that a record changes, or `None` if the table has no `row_key`.

@@ -28,7 +28,7 @@ use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome, chec
 use crate::schemas::NeededSchema;
 
 pub(super) struct VersionDecoder {
-    decoder: RecordDecoder,
+    pub(super) decoder: RecordDecoder,
     /// The time of the load.
     now: Timestamp,
     /// The reason for the first dead letter since the caller last cleared this field.
@@ -167,7 +167,7 @@ impl VersionDecoder {
     }
 
     /// Gives a record the offset that the decoder expects next, and the load time.
-    fn at_next_offset<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
+    pub(super) fn at_next_offset<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
         RawRecord { offset: self.decoder.position().next, log_timestamp: self.now, ..record.into() }
     }
 

@@ -284,7 +284,10 @@ impl<'a> ObjectExaminer<'a> {
         let found = self.find(&plan, partition, None, name.from, |finder| {
             file.clone().for_each_block(&plan, finder.source(), |block| block.read(0..block.row_count(), finder))
         })?;
-        self.report(found, |replacements| history_file::rewrite(file.content, &replacements))
+        let as_written = self.history.plan_at(partition, name.from).source(partition.source());
+        let before_readers = as_written.into_iter().flat_map(|source| source.before_readers());
+        let before_columns = Vec::from_iter(before_readers.map(|field| field.name.as_str()));
+        self.report(found, |replacements| history_file::rewrite(file.content, &replacements, &before_columns))
     }
 
     fn segment(&mut self, partition: PartitionId, first: Offset, content: &[u8]) -> anyhow::Result<ObjectReport> {

@@ -21,7 +21,11 @@ use crate::records::RemainsByOffset;
 enum ColumnRole {
     /// Offsets and times, which are always preserved.
     Position,
-    /// The payload, the key, and what was decoded from them.
+    /// The payload, if it is valid UTF-8.
+    PayloadText,
+    /// Any other payload.
+    PayloadBytes,
+    /// The key, and the decoded fields.
     Content,
     Headers,
 }
@@ -33,6 +37,8 @@ impl ColumnRole {
             ("event_timestamp" | "partition" | "offset" | "log_timestamp" | "applied_at" | "admit", _)
             | ("row", DataType::Int32) => Self::Position,
             (name, DataType::List(_)) if name.trim_start_matches('_') == "headers" => Self::Headers,
+            ("payload", _) => Self::PayloadText,
+            (name, DataType::Binary) if name.trim_start_matches('_') == "payload_bytes" => Self::PayloadBytes,
             _ => Self::Content,
         }
     }
@@ -40,9 +46,13 @@ impl ColumnRole {
 
 /// Returns the rewritten file.
 ///
-/// A replacement normally has no payload. The exception is an update of a row whose old version alone is erased. The
-/// old version is in a header, so only the record's headers change.
-pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
+/// A replacement normally has no payload. The exception is a change whose old row alone is erased, from a header or from
+/// the before image in the payload. Such a line loses only the `before_columns`, which were decoded from that image.
+pub(crate) fn rewrite(
+    content: Bytes,
+    replacements: &RemainsByOffset,
+    before_columns: &[&str],
+) -> anyhow::Result<Vec<u8>> {
     let file = StoredParquet::open(content)?;
     let schema = Arc::new(with_room_for_remains(&file.schema));
     let mut writer = file.writer(Arc::clone(&schema), history_format::properties()?)?;
@@ -64,7 +74,7 @@ pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow:
             last_replaced = Some(*offset);
 
             writer.write(&batch.slice(written, line - written))?;
-            writer.write(&replaced_line(&batch, line, remains, is_first)?)?;
+            writer.write(&replaced_line(&batch, line, remains, is_first, before_columns)?)?;
             written = line + 1;
         }
         writer.write(&batch.slice(written, lines - written))?;
@@ -78,14 +88,22 @@ fn replaced_line(
     line: usize,
     remains: &TableRecord,
     is_first: bool,
+    before_columns: &[&str],
 ) -> anyhow::Result<RecordBatch> {
+    let payload = remains.payload.as_deref().filter(|_| is_first);
+    let text = payload.and_then(|payload| str::from_utf8(payload).ok());
+
     let mut cells = Vec::with_capacity(batch.num_columns());
     for (column, stored) in batch.schema_ref().fields().iter().zip(batch.columns()) {
         cells.push(match ColumnRole::of(column) {
             ColumnRole::Headers if is_first => header_cell(column, remains)?,
             ColumnRole::Position => stored.slice(line, 1),
-            ColumnRole::Content if remains.payload.is_some() => stored.slice(line, 1),
-            ColumnRole::Headers | ColumnRole::Content => new_null_array(column.data_type(), 1),
+            ColumnRole::PayloadText if text.is_some() => Arc::new(StringArray::from(vec![text])),
+            ColumnRole::PayloadBytes if text.is_none() => Arc::new(BinaryArray::from(vec![payload])),
+            ColumnRole::Content if remains.payload.is_some() && !before_columns.contains(&column.name().as_str()) => {
+                stored.slice(line, 1)
+            }
+            _ => new_null_array(column.data_type(), 1),
         });
     }
     Ok(RecordBatch::try_new(batch.schema(), cells)?)

@@ -33,10 +33,11 @@ impl<'a> ImportFileEraser<'a> {
         let block = self.open(first_row, file)?;
         block.read(0..block.row_count(), &mut finder)?;
 
-        let records = finder.found.len() as u64;
-        if records == 0 {
+        if finder.found.is_empty() {
             return Ok(None);
         }
+        // A record that only loses its before image is still imported.
+        let records = finder.found.values().filter(|replacement| replacement.payload.is_none()).count() as u64;
         Ok(Some(RewrittenObject { content: encode(file, &block, &finder.found)?, records }))
     }
 

@@ -75,12 +75,29 @@ impl<'a> RecordFinder<'a, '_> {
 
     fn raw(&mut self, record: &RawRecord<'_>) -> anyhow::Result<()> {
         self.decide(record, |decoder| decoder.erasure_matcher().remains(record))?;
+        if self.inherited_until.is_none() {
+            self.examine_images(record);
+        }
 
         let may_be_mention = self.inherited_until.is_none() && !self.found.contains_key(&record.offset);
         if may_be_mention && self.search.is_some_and(|search| search.is_in_record(record)) {
             self.mentions += 1;
         }
         Ok(())
+    }
+
+    /// Notes the record if a before image in what remains of it belongs to the keys. The record's fill entries stay.
+    fn examine_images(&mut self, record: &RawRecord<'_>) {
+        let remaining = self.found.get(&record.offset).map_or(*record, |remains| record.with_content(remains));
+        let mut matcher = self.decoder.erasure_matcher();
+        let replacement = match self.search {
+            // A search stores no replacement, and also finds the images that no rewrite removes.
+            Some(_) => matcher.has_erased_image(&remaining).then(TableRecord::default),
+            None => matcher.blanked(&remaining),
+        };
+        if let Some(replacement) = replacement {
+            self.found.insert(record.offset, replacement);
+        }
     }
 
     /// Notes the record and its fill entries if they belong to the keys. `remains_of` returns the record's replacement

@@ -71,7 +71,8 @@ pub(super) fn next_plan_with(
     };
 
     if let Some(request) = entry.change.erasure().cloned() {
-        plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len() });
+        let reach = plan.erasure_rules().reach(level, at, request.time);
+        plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len(), reach });
     }
     if let ControlChange::TruncatedGenesis { newest_deleted, .. } = &entry.change {
         // This is the first entry of a cluster whose topics had already deleted records. Each source remembers up to

@@ -221,6 +221,7 @@ impl ChangeCollector {
 
     /// Other changes of a source are rejected, or are reported for the features that they affect.
     fn source(&mut self, before: &SourcePlan, now: &SourcePlan) {
+        let keeps_before = |source: &SourcePlan| source.table().map(|table| table.keeps_before);
         let keys = [
             ("late_policy", before.late_policy != now.late_policy),
             ("undated", before.undated != now.undated),
@@ -228,6 +229,7 @@ impl ChangeCollector {
             ("format", before.format != now.format),
             ("allowed_lateness", before.allowed_lateness != now.allowed_lateness),
             ("dedup_window", before.dedup_window != now.dedup_window),
+            ("keep_before", now.has_row_key() && keeps_before(before) != keeps_before(now)),
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);

@@ -12,6 +12,7 @@ mod format;
 mod list;
 mod row_key;
 pub(super) mod joined;
+mod keep_before;
 pub(super) mod sink;
 mod source;
 pub(super) mod table;

@@ -12,6 +12,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use super::{Erasure, ErasureKey, ErasureRequest, ErasureSalt, KeyDigest};
+use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::position::OffsetVector;
 use crate::shared::SharedList;
@@ -27,6 +28,8 @@ pub struct ErasureList {
     join_keys: BTreeSet<String>,
     /// Sorted runs of digests, oldest run first.
     runs: Vec<Arc<Vec<ListedDigest>>>,
+    /// The cluster's format level. Unlike the level of a source, it stays the same while older records are decoded.
+    pub(crate) level: FormatLevel,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,7 +144,7 @@ mod tests {
             for (index, values) in (0..).zip(&erased) {
                 let keys = values.iter().map(|value| ErasureKey { join_key: "id".into(), value: value.to_string() });
                 let request = list.request(&Vec::from_iter(keys), ErasureSalt([index, 1]), Timestamp(0));
-                list.push(Erasure { index: ControlIndex(index), request, at: OffsetVector::default(), sources: 0 });
+                list.push(Erasure { index: ControlIndex(index), request, at: OffsetVector::default(), sources: 0, reach: Default::default() });
             }
             prop_assert!(list.runs.len() < 2 * MERGED_RUNS);
             for value in 0..40 {

@@ -101,4 +101,10 @@ impl FormatLevel {
     pub const LOST_ROWS: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.
     pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;
+    /// An erasure removes the old row from a change, such as Debezium's `before`.
+    pub const ERASED_BEFORE_IMAGES: Self = Self::FIVE;
+    /// An erasure covers later copies of its events.
+    pub const ERASED_COPIES: Self = Self::FIVE;
+    /// The key of a lookup applies only to the erasures at which that lookup existed.
+    pub const SCOPED_LOOKUP_KEYS: Self = Self::FIVE;
 }

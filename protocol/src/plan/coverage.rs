@@ -72,6 +72,7 @@ impl Plan {
         for source in &mut self.sources {
             source.level = level;
         }
+        self.erasures.level = level;
 
         if level >= FormatLevel::IMPORT_INTERVALS {
             self.set_missing_cutovers(at);

@@ -18,11 +18,12 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use super::{FieldPlan, FieldSlot, JoinKey, Plan, RecordPart, SourceList, SourcePast, SourcePlan, ViewPlan};
-use crate::erasure::{Erasure, ErasureKey, ErasureList, ErasureRequest, ErasureSalt};
+use crate::erasure::{Erasure, ErasureKey, ErasureList, ErasureReach, ErasureRequest, ErasureSalt};
+use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::key;
-use crate::position::OffsetVector;
-use crate::time::Timestamp;
+use crate::position::{ActivationPoint, OffsetVector};
+use crate::time::{Span, Timestamp};
 
 /// The key definitions that identify whom the records of a source belong to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,6 +68,8 @@ pub struct FormerKeys {
     pub fallbacks: Vec<FallbackKey>,
     /// The control indexes of the erasures that these definitions apply to.
     pub erasures: RangeInclusive<ControlIndex>,
+    /// The first of these erasures at which the definitions were in force.
+    pub in_force_from: ControlIndex,
 }
 
 impl NamedKey {
@@ -139,13 +142,15 @@ impl SourcePlan {
         let mut source = self.clone();
         // Noting the latest erasure again appends the current definitions to the copy's `former`.
         if !source.has_row_key() && !erasures.is_empty() {
-            source.note_erasure(erasures.last_index());
+            let last = erasures.last_index();
+            source.note_erasure(last, ControlIndex(last.0 + 1));
         }
         source.past.keys.former
     }
 
-    /// Records that the current key definitions apply to the erasure at `index`.
-    fn note_erasure(&mut self, index: ControlIndex) {
+    /// Records that the current key definitions apply to the erasure at `index`. If they have changed since the
+    /// previous call, they were not in force at the erasures before `in_force_from`.
+    fn note_erasure(&mut self, index: ControlIndex, in_force_from: ControlIndex) {
         // The definitions also apply to all earlier erasures, except if records replace rows (`row_key`). There, a row
         // that an earlier erasure missed is still aggregated, and must stay readable to be subtracted later (trace X8).
         let first = if self.row_key().is_some() { index } else { ControlIndex(0) };
@@ -162,6 +167,7 @@ impl SourcePlan {
                 keys: declared.clone(),
                 fallbacks: fallbacks.clone(),
                 erasures: first..=index,
+                in_force_from,
             }),
         }
     }
@@ -225,7 +231,7 @@ impl Plan {
 
     pub(crate) fn add_erasure(&mut self, erasure: Erasure) {
         for source in &mut self.sources {
-            source.note_erasure(erasure.index);
+            source.note_erasure(erasure.index, erasure.index);
         }
         self.erasures.push(erasure);
         self.find_former_fields();
@@ -285,6 +291,33 @@ impl<'p> ErasureRules<'p> {
         erased.filter(|name| !in_force.clone().any(|keys| has(keys, name))).collect()
     }
 
+    /// Whether the key of a lookup applies only to the erasures at which the lookup existed. A later lookup has found
+    /// nothing of the erased entity, so the event, which may be another person's, stays (trace X12).
+    #[must_use]
+    pub fn scopes_lookup_keys(self) -> bool {
+        self.plan.erasures.level >= FormatLevel::SCOPED_LOOKUP_KEYS
+    }
+
+    /// The reach of an erasure of this `time` that is activated under this plan.
+    pub(crate) fn reach(self, level: FormatLevel, at: &ActivationPoint, time: Timestamp) -> ErasureReach {
+        let mut reach = ErasureReach::default();
+        if level >= FormatLevel::ERASED_BEFORE_IMAGES {
+            let readers = self.plan.sources.iter().filter(|source| source.before_readers().next().is_some());
+            reach.before_readers = Some(readers.map(|source| source.name.clone()).collect());
+        }
+
+        if level >= FormatLevel::ERASED_COPIES {
+            for (partition, max) in &at.maxima {
+                let source = self.plan.source(partition.source());
+                if source.is_some_and(|source| source.event_id.is_some() && !source.is_derived()) {
+                    // One event from the future must not extend the erasure to the events after it.
+                    reach.newest_events.insert(*partition, (*max).min(time - Span::TICK));
+                }
+            }
+        }
+        reach
+    }
+
     /// Whether an erasure after entry `since` names any part of `key`, the canonical key of an entity.
     #[must_use]
     pub fn erases_entity(self, view: &ViewPlan, key: &[u8], since: ControlIndex) -> bool {
@@ -331,12 +364,14 @@ impl<'p> ErasureRules<'p> {
             former.retain(&still_counts);
             for earlier in former {
                 earlier.erasures = index..=index;
+                earlier.in_force_from = index;
             }
         }
 
         // With `sources: 0`, `precedes` compares times instead of offsets, so the maximum time covers all records.
         let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
-        plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
+        let reach = self.reach(self.plan.erasures.level, &ActivationPoint::default(), request.time);
+        plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0, reach });
         plan
     }
 }

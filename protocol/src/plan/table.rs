@@ -33,6 +33,8 @@ pub struct TablePlan {
     pub max_missing: RowShare,
     /// The share of the rows of the source that a load may reject.
     pub max_rejected: RowShare,
+    /// Whether the loader stores the old row of each change, such as Debezium's `before`.
+    pub keeps_before: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -69,7 +69,11 @@ impl ReferenceFold {
             // Records before genesis are ignored.
             let Some(plan) = in_force(&self.control, partition, record.offset) else { continue };
             let max_before = prefix.steps.last().map_or(Timestamp::MIN, |step| step.max);
-            let classified = classify(plan, partition, record, max_before, &[]);
+            let mut classified = classify(plan, partition, record, max_before, &[]);
+            let repeated = may_repeat(&self.control, partition, &prefix.steps, record.offset, classified.accepted_time);
+            if !repeated.is_empty() {
+                classified = classify(plan, partition, record, max_before, &repeated);
+            }
             let max = classified.accepted_time.map_or(max_before, |ts| ts.max(max_before));
             prefix.steps.push(Step { offset: record.offset, verdict: classified.verdict, max });
             let source = &plan.sources[partition.source()];
@@ -93,7 +97,7 @@ impl ReferenceFold {
                 let decoding = decoding.or_insert_with(|| backfill.decoding_plan(plan));
                 let admitted = ReferenceRecord { admit: true, ..record.clone() };
                 let earlier = self.control.range(..began.index).map(|(_, activation)| activation);
-                let skipped = erased_after(earlier, partition, record.offset);
+                let skipped = [erased_after(earlier, partition, record.offset), repeated.clone()].concat();
                 for (prepared, keyed) in classify(decoding, partition, &admitted, max_before, &skipped).views {
                     let view = backfill.views.iter().find(|view| view.id == prepared).map(|it| backfill.served_id(it));
                     let (Some(view), Some(ReferenceKeyedRow { key, row })) = (view, keyed) else { continue };
@@ -181,6 +185,26 @@ fn erased_after<'c>(
     offset: Offset,
 ) -> Vec<&'c ErasureKey> {
     entries.flat_map(|entry| entry.erased.iter().filter(move |_| offset < entry.at.get(partition))).collect()
+}
+
+/// The keys of the earlier erasures whose events a record may repeat, judging by its `newest` event time.
+fn may_repeat<'c>(
+    control: &'c BTreeMap<ControlIndex, Activation>,
+    partition: PartitionId,
+    steps: &[Step],
+    offset: Offset,
+    newest: Option<Timestamp>,
+) -> Vec<&'c ErasureKey> {
+    let Some(newest) = newest else { return Vec::new() };
+    let applies = |entry: &&Activation| {
+        let end = entry.at.get(partition);
+        let has_ids = |source: &SourcePlan| source.event_id.is_some() && source.level >= FormatLevel::FIVE;
+        end <= offset
+            && entry.plan.source(partition.source()).is_some_and(has_ids)
+            && entry.plan.erasures.all().last().is_some_and(|erasure| newest < erasure.request.time)
+            && steps.iter().rfind(|step| step.offset < end).is_some_and(|step| newest <= step.max)
+    };
+    control.values().filter(|entry| !entry.erased.is_empty()).filter(applies).flat_map(|entry| &entry.erased).collect()
 }
 
 /// Whether one of the keys is a part of the canonical key of an entity.

@@ -11,6 +11,14 @@ from servers import WAIT, until
 BASKETS = """sources:
   payments: { explode: shares, fields: { user_id: shares.user } }
 """
+TRANSFERS = """sources:
+  transfers:
+    from: payments
+    with: { to: { view: spend, key: { user_id: merchant_id } } }
+    fields: { is_new: "coalesce(to.total, 0) == 0" }
+feature_views:
+  sent: { entity: user, source: transfers, features: { new: { count: true, where: is_new, window: lifetime } } }
+"""
 REFUNDS = """sources:
   refunds:
     kafka: { topic: refunds }
@@ -77,3 +85,30 @@ def test_topics_bring_nothing_back_through_dead_letters_a_new_source_or_a_rename
     assert values(node, "traffic", [{"merchant_id": "m0"}]) == [3]
     node.command("apply", servers.write("renamed.yaml", merged(renamed, REFUNDS)), "--rebuild", "traffic", *WAIT)
     assert values(node, "traffic", [{"merchant_id": "m0"}]) == [2]
+
+
+def test_repeated_copy_of_an_erased_event_stays_erased_after_a_rebuild(servers):
+    shop = ErasureShop(servers, merged(VIEWS, "sources: { payments: { event_id: id } }"))
+    person = new_key()
+    original = event(person, 1) | {"id": new_key()}
+    shop.pay(original)
+    shop.erase(person)
+    shop.pay(original, event(person, 20) | {"id": "new"})
+    assert shop.of_users("spend", person) == [20] and shop.of_merchants("sales")[0] == 21
+    shop.rebuild("spend,sales")
+    assert shop.of_users("spend", person) == shop.trained("spend", person) == shop.of_merchants("sales")[:1] == [20]
+    shop.await_completion()
+    assert "/history/" not in str(shop.search(original["id"]))
+
+
+def test_lookup_that_is_added_after_an_erasure_takes_nothing_from_the_sender(servers):
+    shop = ErasureShop(servers)
+    person = new_key()
+    shop.pay(event(person, 5, age=1000), *(event("u1", merchant=person) for _ in range(3)))
+    shop.erase(person)
+    shop.apply(merged(VIEWS, TRANSFERS))
+    assert shop.of_users("sent", "u1") == shop.trained("sent", "u1") == [3]
+    shop.erase("u2")
+    shop.await_completion()
+    shop.apply(merged(VIEWS, TRANSFERS), "--refill", "transfers")
+    assert shop.of_users("sent", "u1") == shop.trained("sent", "u1") == [3]

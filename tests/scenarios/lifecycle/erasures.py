@@ -75,7 +75,7 @@ def stored_bytes(deployment):
 
 def check_stored_events(world):
     """Unlike `erase verify`, it tells the erased events of a user from the later ones."""
-    erased = {event.id.encode() for event in world.model.erased}
+    erased = {event.id.encode() for event in world.model.erased - world.model.copies}
     for path, content in stored_bytes(world.deployment):
         left = erased.intersection(EVENT_ID.findall(content))
         require(not left, "erased event is stored", f"{path} has {sorted(left)}")

@@ -140,6 +140,8 @@ class Model:
     erasures: dict = field(default_factory=dict)
     # The erased events. Their records and rows stay in the model, because their times remain.
     erased: set = field(default_factory=set)
+    # The events that have arrived after their erasure. The log and the dead letters may have them.
+    copies: set = field(default_factory=set)
     # By column, what it has kept from each erasure.
     kept: dict = field(default_factory=dict)
     # The rows of all files that were given to `import`, whatever has become of them.
@@ -173,6 +175,9 @@ class Model:
 
     def append(self, event, partition, fate=None):
         fate = fate or self.fate(event, partition)
+        if fate in ("accepted", "duplicate") and self.may_be_copy(event, partition):
+            self.erased.add(event)
+            self.copies.add(event)
         self.records.append(Record(event, partition, self.ends().get(partition, 0), fate, self.next_number()))
         self.newest_seen = max(self.newest_seen, event.time if event else NEVER)
         return fate
@@ -308,7 +313,14 @@ class Model:
                     self.kept.setdefault(column, []).append(own)
             known = [*self.offered, *(record.event for record in self.records if record.event)]
             self.erased |= {event for event in known if event.user == value}
+            self.copies = {event for event in self.copies if event.user != value}
         self.erasures[join_key, value] = Erasure(self.next_number(), time)
+
+    def may_be_copy(self, event, partition):
+        if not (erasure := self.erasures.get((USER, event.user))):
+            return False
+        earlier = [it.event for it in self.accepted() if it.partition == partition and it.arrival < erasure.arrival]
+        return event.time < erasure.time and event.time <= newest(earlier)
 
     def unerased(self, records):
         return [record for record in records if record.event not in self.erased]

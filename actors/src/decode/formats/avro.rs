@@ -4,8 +4,10 @@
 //! varint, and `index` reads one that must not be negative.
 
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_DEPTH_MAX};
+use featuregrid_protocol::plan::PathStep;
 use featuregrid_protocol::schema::avro::{AvroSchema, AvroType};
 use featuregrid_protocol::schema::uuid_text;
+use featuregrid_protocol::varint::put_signed;
 
 use super::binary::{decimal, index, signed, single_precision};
 use super::selection::{EncodedValue, PathTree};
@@ -123,6 +125,29 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
             _ => {}
         }
     }
+}
+
+/// Sets the field at `path` to null. Returns `None` if the payload has no value there, or the schema allows no null.
+pub(super) fn blank_member(schema: &AvroSchema, payload: &[u8], path: &[PathStep]) -> Option<Vec<u8>> {
+    let mut cursor = Cursor { schema, input: payload, steps_left: RECORD_BYTES_MAX };
+    let mut of = schema.root;
+    for step in path {
+        let name = step.name()?;
+        let AvroType::Record(fields) = &schema.types[cursor.branch(of)?] else { return None };
+        let at = fields.iter().position(|field| field.names.clone().any(|alias| schema.field_names[alias] == name))?;
+        for earlier in &fields[..at] {
+            cursor.skip(earlier.of, 0)?;
+        }
+        of = fields[at].of;
+    }
+
+    let AvroType::Union(branches) = &schema.types[of] else { return None };
+    let null = branches.iter().position(|branch| matches!(schema.types[*branch], AvroType::Null))?;
+    let mut blanked = payload[..payload.len() - cursor.input.len()].to_vec();
+    put_signed(&mut blanked, null as i128);
+    cursor.skip(of, 0)?;
+    blanked.extend_from_slice(cursor.input);
+    (blanked != payload).then_some(blanked)
 }
 
 #[derive(Clone, Copy)]

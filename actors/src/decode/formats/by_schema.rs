@@ -16,14 +16,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, SCHEMAS_CACHED_MAX};
 use featuregrid_protocol::plan::{
-    BinaryFormat, FieldPlan, FieldSlot, ReadingVersion, RecordPart, SchemaIdKind, SourcePlan,
+    BinaryFormat, FieldPlan, FieldSlot, PathStep, ReadingVersion, RecordPart, SchemaIdKind, SourcePlan,
 };
 use featuregrid_protocol::schema::protobuf::MessageChoice;
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId, SchemaKind};
 
-use super::avro::AvroValue;
+use super::avro::{self, AvroValue};
 use super::framing::{FramedBytes, OF_KEY, OF_PAYLOAD};
-use super::protobuf::ProtobufValue;
+use super::protobuf::{self, ProtobufValue};
 use super::selection::PathTree;
 use crate::decode::{DeadReason, DecodedField, RawRecord, RecordHeaders};
 
@@ -167,6 +167,41 @@ impl SchemaDecoder {
             self.loaded.clear();
         }
         self.loaded.insert(id, self.bind(schema));
+    }
+
+    /// Loads those schemas of a record that `other` has.
+    pub(in crate::decode) fn load_from(&mut self, other: &Self, record: &RawRecord<'_>) {
+        while let Some((id, _)) = self.missing(record)
+            && let Some(bound) = other.find(id)
+        {
+            self.load(id, Arc::clone(&bound.schema));
+        }
+    }
+
+    /// Sets the member at `path` to null. Returns `None` if that changes nothing, or is not possible.
+    pub(in crate::decode) fn blank_member(
+        &self,
+        payload: &[u8],
+        headers: RecordHeaders<'_>,
+        path: &[PathStep],
+    ) -> Option<Vec<u8>> {
+        let (bound, mut framed) = match &self.fixed {
+            Some(bound) => (&**bound, FramedBytes::bare(payload)),
+            None => {
+                let (id, framed) = self.framed_payload(payload, headers)?;
+                (self.find(id)?, framed)
+            }
+        };
+
+        let body = match (&*bound.schema, self.kind) {
+            (ParsedSchema::Avro(schema), SchemaKind::Avro) => avro::blank_member(schema, framed.body, path)?,
+            (ParsedSchema::Protobuf(schema), SchemaKind::Protobuf) => {
+                let message = framed.message(schema, bound.declared_message, bound.default_message)?.one()?;
+                protobuf::blank_member(schema, message, framed.body, path)?
+            }
+            _ => return None,
+        };
+        Some([&payload[..payload.len() - framed.body.len()], &body].concat())
     }
 
     /// Records for `new_schema` whether the current payload is the first to use this schema.

@@ -15,6 +15,7 @@ use featuregrid_protocol::schema::protobuf::{
 };
 use smallvec::SmallVec;
 
+pub(super) use self::wire::blank_member;
 use self::wire::{WireValue, field_of};
 use super::binary::{decimal, single_precision, unzigzag};
 use super::selection::{EncodedValue, PathTree};

@@ -3,7 +3,7 @@
 //!
 //! The definition of a key can change over time, so the filter has three kinds of definitions:
 //!
-//! - *Declared* keys are the current ones, and apply to every erasure.
+//! - *Declared* keys are the current ones, and apply to every erasure, unless they are the keys of lookups.
 //! - *Former* keys were in force at the time of some erasures, and apply only to those.
 //! - *Fallbacks* are earlier versions of either kind, for an event that has no value under the newer version.
 //!
@@ -88,6 +88,10 @@ impl ErasableKey {
             }
         }
         keys
+    }
+
+    fn is_of_lookup(&self) -> bool {
+        self.versions[0].named.lookup.is_some()
     }
 
     /// Whether this key makes `other` redundant: it applies to all erasures, and its versions begin with those of
@@ -194,12 +198,21 @@ impl ErasureFilter {
 
         // `past.keys` holds the current keys together with their earlier versions.
         let key_history = &source.past.keys;
-        let declared = uses_declared
-            .then(|| compile_keys(plan, source, &key_history.declared, None, &key_history.fallbacks, &EVERY_ERASURE));
-        let former = plan
-            .sources
-            .former_keys(id)
-            .map(|old| compile_keys(plan, source, &old.keys, Some(&old.source), &old.fallbacks, &old.erasures));
+        let scopes_lookups = plan.erasure_rules().scopes_lookup_keys();
+        let is_scoped = |key: &ErasableKey| scopes_lookups && key.is_of_lookup();
+        let declared = uses_declared.then(|| {
+            let mut keys =
+                compile_keys(plan, source, &key_history.declared, None, &key_history.fallbacks, &EVERY_ERASURE);
+            keys.retain(|key| !is_scoped(key));
+            keys
+        });
+        let former = plan.sources.former_keys(id).map(|old| {
+            let mut keys = compile_keys(plan, source, &old.keys, Some(&old.source), &old.fallbacks, &old.erasures);
+            for key in keys.iter_mut().filter(|key| is_scoped(key)) {
+                key.erasures = old.in_force_from..=*old.erasures.end();
+            }
+            keys
+        });
 
         let mut keys: Vec<ErasableKey> = Vec::new();
         for key in declared.into_iter().chain(former).flatten() {
@@ -223,7 +236,29 @@ impl ErasureFilter {
         event: &ParsedRecord<'_>,
         lookups: &[LookupValue],
     ) -> Option<&'p Arc<Erasure>> {
-        let found = self.keys.iter().filter_map(|ErasableKey { versions, erasures }| {
+        self.find_among(plan, source, event, lookups, |_| true)
+    }
+
+    /// Like [`Self::find`], but ignores the keys of lookups.
+    pub(in crate::decode) fn find_own<'p>(
+        &mut self,
+        plan: &'p Plan,
+        source: &SourcePlan,
+        event: &ParsedRecord<'_>,
+        lookups: &[LookupValue],
+    ) -> Option<&'p Arc<Erasure>> {
+        self.find_among(plan, source, event, lookups, |key| !key.is_of_lookup())
+    }
+
+    fn find_among<'p>(
+        &mut self,
+        plan: &'p Plan,
+        source: &SourcePlan,
+        event: &ParsedRecord<'_>,
+        lookups: &[LookupValue],
+        is_wanted: impl Fn(&ErasableKey) -> bool,
+    ) -> Option<&'p Arc<Erasure>> {
+        let found = self.keys.iter().filter(|key| is_wanted(key)).filter_map(|ErasableKey { versions, erasures }| {
             // Only the newest version that has a value decides, even if that value is not erased.
             for version in versions {
                 let Some(spellings) = version.spellings(source, event, lookups, &mut self.buffer) else { continue };

@@ -26,6 +26,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::RecordDecoder;
 use super::kind_state::KindState;
+use crate::decode::absence::AbsenceTally;
 use crate::decode::record::{DeadReason, RawRecord, RecordOutcome};
 
 impl RecordDecoder {
@@ -105,6 +106,14 @@ impl RecordDecoder {
             doubts.views = std::mem::take(&mut self.chunk.open.deltas.views);
         }
         doubts
+    }
+
+    /// The paths that events have lacked under the definitions of the prepared views.
+    pub(crate) fn prepared_absence(&mut self) -> &mut AbsenceTally {
+        match &mut self.prepared {
+            Some(prepared) => &mut prepared.chunk.absence,
+            None => &mut self.chunk.absence,
+        }
     }
 
     /// The number of rows that prepared views have rejected since the last call. Call this before `cut`.

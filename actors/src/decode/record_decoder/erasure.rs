@@ -18,6 +18,8 @@
 //! - In a derived source, a key may come from looked-up values in the record's header. A *fill* may have recomputed
 //!   these values since, and the ones in the header are then *superseded*.
 
+mod before;
+
 use std::sync::Arc;
 
 use featuregrid_protocol::derived::{LookupValue, RecordLookups};
@@ -73,7 +75,7 @@ impl ErasureMatcher<'_> {
         if self.state.filter.is_some() { self.survey(record).erasure } else { None }
     }
 
-    /// The replacement for a stored record, or `None` if the record is unaffected. The record's schemas must be loaded.
+    /// What remains of a record of an erased key, or `None` for any other record. The record's schemas must be loaded.
     pub fn remains(&mut self, record: &RawRecord<'_>) -> Option<TableRecord> {
         if !self.state.may_be_erased(self.reader, record.offset, record.log_timestamp) {
             return None;
@@ -343,7 +345,7 @@ impl RawRecord<'_> {
         Some(TimeRange { oldest: Timestamp(oldest.parse().ok()?), newest: Timestamp(newest.parse().ok()?) })
     }
 
-    fn content(&self) -> TableRecord {
+    pub(crate) fn content(&self) -> TableRecord {
         let [key, payload] = [self.key, self.payload].map(|bytes| bytes.map(<[u8]>::to_vec));
         TableRecord { key, payload, headers: self.headers.to_vec() }
     }

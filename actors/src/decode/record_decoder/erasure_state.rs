@@ -5,7 +5,7 @@
 //! backfill (a *fill*) may have recomputed.
 //!
 //! A record may contain several events. A *survey* visits each of them, and the whole record is erased if any event has
-//! an erased key and precedes that key's erasure. A later record of the same key is not affected.
+//! an erased key and precedes that key's erasure. A later record is affected only if it may be a copy.
 //!
 //! For example, a payment has only a card number, and a lookup supplies the user. The record's header says `u1`, and a
 //! fill has since corrected that to `u2`. Then `u2` is the *current* value, `u1` is *superseded*, and an erasure of
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::plan::{Plan, RecordKeys};
+use featuregrid_protocol::plan::{Plan, RecordKeys, SourcePlan};
 use featuregrid_protocol::table_log::{TableRecord, TimeRange};
 use featuregrid_protocol::time::Timestamp;
 
@@ -34,15 +34,52 @@ pub(super) struct DecoderErasures {
     pub(super) skips_erased: bool,
     /// What remains of the last record, if it belonged to an erased key.
     pub(super) last_remains: Option<TableRecord>,
+    /// The newest event time that the copy of an erased event can have.
+    copies_until: Option<Timestamp>,
+    /// Whether rows depend on the before image of their record, through a field or the checksum of a table's row.
+    pub(super) rows_use_before: bool,
 }
 
 impl DecoderErasures {
     pub(super) fn new(plan: &Plan, partition: PartitionId) -> Self {
-        Self { filter: filter_of(plan, partition), skips_erased: true, last_remains: None }
+        let source = source_of(plan, partition);
+        let mut newest_first = plan.erasures.all().iter().rev();
+        Self {
+            filter: filter_of(plan, partition),
+            skips_erased: true,
+            last_remains: None,
+            copies_until: newest_first.find_map(|erasure| copies_until(source, partition, erasure)),
+            rows_use_before: source.has_table_log() || source.before_readers().next().is_some(),
+        }
     }
 
     pub(super) fn switch(&mut self, plan: &Plan, partition: PartitionId) {
-        self.filter = filter_of(plan, partition);
+        *self = Self {
+            skips_erased: self.skips_erased,
+            last_remains: self.last_remains.take(),
+            ..Self::new(plan, partition)
+        };
+    }
+
+    /// A cheap pre-check for [`Self::is_copy`].
+    #[inline]
+    pub(super) fn may_be_copy(&self, newest: Timestamp) -> bool {
+        self.copies_until.is_some_and(|until| newest <= until) && self.skips_erased
+    }
+
+    /// Whether an event must be treated as the copy of an erased one. Remains have no event id, so the key and the
+    /// record's `newest` event time decide (rule R9 of section X in `docs/internals/protocols.md`).
+    #[cold]
+    pub(super) fn is_copy(
+        &mut self,
+        reader: &RecordReader,
+        lookups: &[LookupValue],
+        event: &ParsedRecord<'_>,
+        newest: Timestamp,
+    ) -> bool {
+        let source = reader.source_plan();
+        let erasure = self.filter.as_mut().and_then(|filter| filter.find_own(&reader.plan, source, event, lookups));
+        erasure.and_then(|erasure| copies_until(source, reader.partition, erasure)).is_some_and(|until| newest <= until)
     }
 
     /// A cheap pre-check, which excludes the records after the last erasure.
@@ -144,6 +181,10 @@ impl RecordSurvey {
 pub(super) fn precedes(reader: &RecordReader, erasure: &Erasure, event: &ParsedRecord<'_>) -> bool {
     let time = RecordKeys::deciding_time(reader.partition, event.log_timestamp, event.event_time);
     reader.source_plan().past.keys.precedes(erasure, reader.partition, event.offset, time)
+}
+
+fn copies_until(source: &SourcePlan, partition: PartitionId, erasure: &Erasure) -> Option<Timestamp> {
+    erasure.reach.copies_until(partition.in_source(source.past.keys.log?))
 }
 
 /// Builds the erasure filter of a partition. The filter checks the keys as they were declared at each erasure, and

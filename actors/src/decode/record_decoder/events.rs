@@ -12,7 +12,7 @@ use featuregrid_protocol::table_log::TimeRange;
 use featuregrid_protocol::time::Timestamp;
 
 use super::chunk_builder::ChunkBuilder;
-use super::erasure_state::DecoderErasures;
+use super::erasure_state::{DecoderErasures, RecordSurvey};
 use super::lookups::{LookupSlots, fields_with_lookups};
 use crate::decode::field::DecodedField;
 use crate::decode::record::{ParsedRecord, RawRecord, RecordOutcome};
@@ -74,6 +74,9 @@ impl EventClassifier<'_> {
         }
 
         let Some(ts) = event.event_time else { return self.chunk.without_time(&fields) };
+        if self.erasures.may_be_copy(ts) && self.is_copy(&event, 0, ts) {
+            return self.classify_copy(&event, TimeRange::at(ts));
+        }
         let outcome = self.classify_event(&event, ts);
         if outcome.is_accepted() {
             inspect(&event);
@@ -103,6 +106,22 @@ impl EventClassifier<'_> {
             return self.classify_event(event, ts);
         };
         self.classify_event(&ParsedRecord { fields: &fields, ..*event }, ts)
+    }
+
+    /// Whether the event in `row` of its record must be treated as the copy of an erased one.
+    pub(super) fn is_copy(&mut self, event: &ParsedRecord<'_>, row: usize, newest: Timestamp) -> bool {
+        let lookups = self.lookups.as_ref().map_or(&[][..], |lookups| lookups.current.of_row(row));
+        self.erasures.is_copy(self.reader, lookups, event, newest)
+    }
+
+    /// Reduces the copy of an erased record to its remains. A late copy is refused like any other late record.
+    #[cold]
+    pub(super) fn classify_copy(&mut self, record: &ParsedRecord<'_>, times: TimeRange) -> RecordOutcome {
+        if let Err(outcome) = self.chunk.accept_times(record, times.oldest, times.newest) {
+            return outcome;
+        }
+        self.erasures.last_remains = Some(RecordSurvey { times, ..RecordSurvey::default() }.remains());
+        RecordOutcome::Unmatched
     }
 
     /// Applies the event times of an erased record, which still decide the lateness of later records.

@@ -9,6 +9,7 @@
 use featuregrid_protocol::limits::{RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::table_log::TimeRange;
 use featuregrid_protocol::time::Timestamp;
 
 use super::events::EventClassifier;
@@ -17,6 +18,20 @@ use crate::decode::field::DecodedField;
 use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 
 impl EventClassifier<'_> {
+    /// Whether any row must be treated as the copy of an erased event.
+    #[cold]
+    fn has_copied_row(&mut self, record: &RawRecord<'_>, rows: &ExplodedRows<'_>, newest: Timestamp) -> bool {
+        let mut fields = Vec::new();
+        for row in 0..rows.len() {
+            rows.load(row, &mut fields);
+            self.reader.extractor.complete(record, &mut fields);
+            if self.is_copy(&record.parsed(self.reader.event_time(&fields), &fields), row, newest) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Checks the times of all `rows`, and then *projects* each one: turns it into an output row for each view that
     /// matches. `inspect` sees the fields of each exploded row after its projection.
     pub(super) fn classify_rows(
@@ -38,6 +53,9 @@ impl EventClassifier<'_> {
         let oldest = if mutations::enabled(Mutation::NewestRowDecidesLateness) { newest } else { oldest };
         // Only the record's offset and log metadata, without an event time or fields.
         let metadata = record.parsed(None, &[]);
+        if self.erasures.may_be_copy(newest) && self.has_copied_row(record, rows, newest) {
+            return self.classify_copy(&metadata, TimeRange { oldest, newest });
+        }
         // Accepting the times advances the partition's maximum event time. `max_before` is the previous maximum.
         let max_before = match self.chunk.accept_times(&metadata, oldest, newest) {
             Ok(max_before) => max_before,

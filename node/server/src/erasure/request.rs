@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::erasure::shared_record_warnings;
+use featuregrid_actors::erasure::{before_image_warnings, shared_record_warnings};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::erasure::ErasureKey;
@@ -50,7 +50,13 @@ impl ErasureService {
             key_count: checked.keys.len(),
             views: views.map(|view| view.name.clone()).collect(),
             sources: sources.iter().map(|source| source.name.clone()).collect(),
-            warnings: [checked.warnings, unknown, shared_record_warnings(&plan, &join_keys)].concat(),
+            warnings: [
+                checked.warnings,
+                unknown,
+                shared_record_warnings(&plan, &join_keys),
+                before_image_warnings(&plan, &join_keys),
+            ]
+            .concat(),
             has_changing_rows: sources.iter().any(|source| source.has_row_key()),
         })
     }

@@ -240,8 +240,13 @@ mod tests {
         let mut steps = ObjectSteps::default();
         let awaited = [[0, 1], [0, 2], [1, 3], [3, 3]].map(|indexes| {
             let [archived, index] = indexes.map(ControlIndex);
-            let durable =
-                Erasure { index, request: ErasureRequest::default(), at: OffsetVector::default(), sources: 0 };
+            let durable = Erasure {
+                index,
+                request: ErasureRequest::default(),
+                at: OffsetVector::default(),
+                sources: 0,
+                reach: Default::default(),
+            };
             steps.archived = archived;
             steps.next_to_archive(Some(Arc::new(durable))).map(|erasure| erasure.index.0)
         });

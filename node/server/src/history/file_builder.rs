@@ -77,13 +77,16 @@ impl HistoryFileBuilder {
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
         let later_remains = self.eraser.as_mut().and_then(|eraser| eraser.erasure_matcher().remains(record));
         let is_erased_later = later_remains.is_some();
+        // Even without a later erasure, a new source may find before images of erased keys in its topic.
+        let blanked = self.eraser.as_mut().unwrap_or(self.segment.decoder()).erasure_matcher().blanked(record);
+        let stored = blanked.as_ref().map_or(*record, |content| record.with_content(content));
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let mut rows_written = 0;
         // The closure is called for each accepted event. One record may contain several.
         let step = self.segment.record(record, applied_at, |event, applied| {
             if failed.is_none() && !is_erased_later {
-                *failed = encoder.push(event, applied, rows_written, record).err();
+                *failed = encoder.push(event, applied, rows_written, &stored).err();
                 rows_written += 1;
             }
         });

@@ -127,12 +127,10 @@ impl DeadLetterReplay<'_> {
             return Ok(());
         }
 
-        // The eraser returns a placeholder, the remains, only for a record that an erasure affects.
-        let is_erased = self.eraser.remains(&dead_letter)?.is_some();
-        if is_erased {
+        let Some(dead_letter) = self.eraser.filter(dead_letter)? else {
             self.erased += 1;
             return Ok(());
-        }
+        };
         match self.examiner.import_overlap(&dead_letter) {
             // A record that an import has replaced is replayed only if the caller selects it by its offset.
             Some(ImportOverlap::Replaced) if self.selection.filter.offset.is_none() => {

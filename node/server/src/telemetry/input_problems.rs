@@ -129,7 +129,7 @@ impl InputProblems {
 
         // `Timestamp::MIN` means that no event time was decoded.
         let has_event = outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN;
-        if has_event && is_current {
+        if has_event && is_current && decoder.erased().is_none() {
             problems.update_unseen(decoder, record);
         }
 

@@ -40,6 +40,7 @@ class SourceDict(TypedDict, total=False):
     fields: Required[dict[str, str | list[str | SupportsIndex] | FieldDict]]
     reading: Literal[1, 2]
     row_key: list[str]
+    keep_before: bool
     delete_if: str
     event_timestamp: Required[str | list[str | SupportsIndex] | EventTimestampDict]
     event_id: str | list[str | SupportsIndex] | EventIdDict
@@ -294,6 +295,7 @@ class TableDict(TypedDict, total=False):
     files: TableFilesDict
     format: Literal["json", "avro", "protobuf", "text"] | FormatDict | Literal["csv", "parquet"]
     fields: Required[dict[str, str | list[str | SupportsIndex] | FieldDict]]
+    keep_before: bool
     delete_if: str
     timestamp: str | list[str | SupportsIndex] | EventTimestampDict
     delay: Duration

@@ -2,7 +2,7 @@
 //! table whose current rows are aggregated.
 
 use super::table::{self, TableDraft};
-use super::{SourceDraft, SourceKindDraft, expression, words};
+use super::{SourceDraft, SourceKindDraft, expression, keep_before, words};
 use crate::definition::shape::YamlSection;
 use crate::diagnostics::errors::ErrorCollector;
 use crate::diagnostics::location::SourceText;
@@ -30,6 +30,7 @@ pub(super) fn read(
     errors: &mut ErrorCollector,
 ) {
     let Some(node) = section.get("row_key") else {
+        table::refuse_keys(section, &["keep_before"], "needs `row_key`; remove it", errors);
         let why = "needs `row_key`; add the fields that identify a row, or select events with `where`";
         return table::refuse_keys(section, &["delete_if"], why, errors);
     };
@@ -50,7 +51,9 @@ pub(super) fn read(
     let row_key = words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default();
     let delete_if =
         section.get("delete_if").and_then(|node| expression(node, &section.label("delete_if"), text, errors));
-    // A source cannot configure these table settings. Old rows are retained for the source's `slack`, which is how far
+    let timestamp = source.event_timestamp.as_ref().map(|field| &field.value);
+    let keeps_before = keep_before::read(section, source.fields.as_deref(), timestamp, errors);
+    // A source cannot configure the other table settings. Old rows are retained for the source's `slack`, which is how far
     // back a read may look. The limits on missing and rejected rows are the defaults of a table.
     let plan = TablePlan {
         files: None,
@@ -58,6 +61,7 @@ pub(super) fn read(
         keep: source.slack.value,
         max_missing: RowShare::HALF,
         max_rejected: RowShare::HALF,
+        keeps_before,
     };
     source.kind = SourceKindDraft::ChangingRows { row_key, table: TableDraft { delete_if, plan } };
 }

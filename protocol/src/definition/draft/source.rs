@@ -36,6 +36,7 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "undated",
         "row_key",
         "delete_if",
+        "keep_before",
     ],
     unsupported: &[
         ("order_by", NOT_SUPPORTED),

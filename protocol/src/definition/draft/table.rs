@@ -3,7 +3,7 @@
 //! A table holds the current row of each key, and is represented as a kind of source. A loader copies its rows to the
 //! table log, from which the nodes read them. A table is dated if its rows have a `timestamp` of their own.
 
-use super::{FieldOrigin, SourceDraft, SourceKindDraft, expression, field, format, source};
+use super::{FieldOrigin, SourceDraft, SourceKindDraft, expression, field, format, keep_before, source};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
@@ -26,6 +26,7 @@ pub(super) const TABLE: SectionKeys = SectionKeys {
         "nulls",
         "fields",
         "delete_if",
+        "keep_before",
         "timestamp",
         "delay",
         "ttl",
@@ -112,6 +113,7 @@ pub(super) fn read(
     let dated = dated(&section, errors);
     let max_missing = share(&section, "max_missing", errors);
     let max_rejected = share(&section, "max_rejected", errors);
+    let keeps_before = keep_before::read(&section, fields.as_deref(), None, errors);
 
     // The table becomes a source, with fixed values for the settings that only event sources can declare.
     let at = name.at;
@@ -137,7 +139,10 @@ pub(super) fn read(
         undated: UndatedPolicy::Accept,
         kind: SourceKindDraft::Table {
             entity,
-            table: TableDraft { delete_if, plan: TablePlan { files, dated, keep, max_missing, max_rejected } },
+            table: TableDraft {
+                delete_if,
+                plan: TablePlan { files, dated, keep, max_missing, max_rejected, keeps_before },
+            },
         },
     };
     let has_files = section.get("files").is_some();

@@ -89,8 +89,7 @@ class Repeat(ViewAction):
 
     def run(self, world):
         model = world.model
-        # The copy of an erased event is dropped when it arrives, but counts in a backfill. That is a known limit.
-        accepted = model.unerased(model.accepted())
+        accepted = model.accepted()
         known = [it.event for it in accepted if model.fate(it.event, it.partition) == "duplicate"]
         if not known:
             send(world, event := model.new_event(USERS[0], model.now - 1))

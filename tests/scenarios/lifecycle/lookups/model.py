@@ -73,10 +73,10 @@ class DerivedRecord:
         return {name: values if self.is_certain else values | {0} for name, values in terms.items()}
 
 
-def is_erased_by(lookups, event, arrival, model):
-    """A derived record also belongs to the keys of its lookups."""
-    erasures = filter(None, (model.erasures.get(it.key_for(event)) for it in lookups))
-    return any(event.time < it.time if event in model.imported() else arrival < it.arrival for it in erasures)
+def is_erased_by(erasures, event, arrival, model):
+    """A derived record also belongs to the keys of the lookups that existed at an erasure."""
+    matching = (erasure for lookup, key, erasure in erasures if lookup.key_for(event) == key)
+    return any(event.time < it.time if event in model.imported() else arrival < it.arrival for it in matching)
 
 
 class Lookups(dict):
@@ -85,13 +85,15 @@ class Lookups(dict):
     def __init__(self):
         # All that have been in force.
         self.used = set()
+        # The last ones in force, which a removed source retains, and each with the keys that were erased meanwhile.
+        self.last = set()
+        self.erasures = []
         # The erased records that the views have until they are rebuilt.
         self.kept = []
 
     def follow(self, model, tables, filled=0):
         """Notes the present definitions and rows. The fill of a new lookup has seen the arrivals before `filled`."""
         loaded, before = tables.loaded.get(looked_up_table(model.definitions)), dict(self)
-        served = self.records(model) if self and model.erasures else []
         self.clear()
         for name, lookup in in_force(model.definitions).items():
             column = None if isinstance(lookup, ViewLookup) else loaded.table.column
@@ -101,11 +103,10 @@ class Lookups(dict):
             if column and states.setdefault(inf, loaded) != loaded:
                 states[model.next_number()], states[inf] = states[inf], loaded
         self.used |= {it.lookup for it in self.values()}
+        self.last = {it.lookup for it in self.values()} or self.last
         if not self:
             self.kept = []
         elif self != before:
-            # A new lookup of an erased key erases earlier records too.
-            self.keep_erased(served, model)
             self.may_rebuild()
 
     def refill(self):
@@ -121,6 +122,7 @@ class Lookups(dict):
         """The block erases that key in the model."""
         before = self.records(model) if self else []
         yield
+        self.erasures += [(lookup, key, model.erasures[key]) for lookup in self.last]
         self.keep_erased(before, model)
         self.kept = [replace(it, is_user_erased=True) if (USER, it.event.user) == key else it for it in self.kept]
 
@@ -129,20 +131,15 @@ class Lookups(dict):
         self.kept += [it for it in served if it.event not in left]
 
     def records(self, model):
-        """Band: a record that only a former lookup connects with an erased key may be gone."""
         return [
-            DerivedRecord(
-                event,
-                {name: it.values(event, arrival, model) for name, it in self.items()},
-                is_certain=not is_erased_by(self.used, event, arrival, model),
-            )
+            DerivedRecord(event, {name: it.values(event, arrival, model) for name, it in self.items()}, is_certain=True)
             for event, arrival in dict(model.events()).items()
-            if not is_erased_by((it.lookup for it in self.values()), event, arrival, model)
+            if not is_erased_by(self.erasures, event, arrival, model)
         ]
 
     def has_erased(self, model):
         """Whether the views may have records that training sets lack."""
-        return bool(self.kept) or not all(it.is_certain for it in self.records(model))
+        return bool(self.kept)
 
     def expect(self, model, user, kind, is_served):
         """By the full names of the features."""

@@ -1,7 +1,9 @@
 //! Protobuf's wire format: splits a message into tagged values, and validates them against a schema.
 
 use featuregrid_protocol::limits::RECORD_DEPTH_MAX;
+use featuregrid_protocol::plan::PathStep;
 use featuregrid_protocol::schema::protobuf::{ProtobufField, ProtobufMessage, ProtobufSchema, ProtobufType};
+use featuregrid_protocol::varint::put;
 
 use crate::decode::formats::binary::varint;
 
@@ -133,4 +135,39 @@ pub(super) fn validate(schema: &ProtobufSchema, message_index: usize, mut input:
         }
     }
     Some(())
+}
+
+/// Removes all occurrences of the field at `path`. Returns `None` if the message has none.
+pub(in crate::decode::formats) fn blank_member(
+    schema: &ProtobufSchema,
+    message_index: usize,
+    payload: &[u8],
+    path: &[PathStep],
+) -> Option<Vec<u8>> {
+    let (step, rest) = path.split_first()?;
+    let name = step.name()?;
+    let field =
+        schema.messages.get(message_index)?.fields.iter().find(|field| schema.field_names[field.name] == name)?;
+
+    let mut blanked = Vec::new();
+    let mut input = payload;
+    while !input.is_empty() {
+        let start = input;
+        let value = WireValue::read(&mut input)?;
+        let is_on_path = value.number == field.number;
+        if is_on_path && rest.is_empty() {
+            continue;
+        }
+        if is_on_path
+            && let ProtobufType::Message(inner) = field.of
+            && let Some(content) = blank_member(schema, inner, value.bytes, rest)
+        {
+            put(&mut blanked, (u128::from(field.number) << 3) | u128::from(DELIMITED));
+            put(&mut blanked, content.len() as u128);
+            blanked.extend(content);
+        } else {
+            blanked.extend_from_slice(&start[..start.len() - input.len()]);
+        }
+    }
+    (blanked != payload).then_some(blanked)
 }

@@ -1,5 +1,7 @@
 //! Which records an erasure covers, and that a log decodes alike before and after it is rewritten.
 
+mod reach;
+
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
@@ -97,6 +99,7 @@ struct DecodedRecord {
 
 #[derive(Clone)]
 struct TestLog {
+    level: FormatLevel,
     definitions: String,
     plan: Arc<Plan>,
     partition: PartitionId,
@@ -107,7 +110,13 @@ impl TestLog {
     fn new(source: &str, records: impl IntoIterator<Item = TableRecord>) -> Self {
         let plan = compile(SHOP, "test", None, ControlIndex(0)).unwrap_or_else(|errors| panic!("{errors}"));
         let partition = PartitionId::of(plan.sources.id_of(source).unwrap(), 0).unwrap();
-        Self { definitions: SHOP.into(), plan: Arc::new(plan), partition, records: records.into_iter().collect() }
+        Self {
+            level: FormatLevel::NEWEST,
+            definitions: SHOP.into(),
+            plan: Arc::new(plan),
+            partition,
+            records: records.into_iter().collect(),
+        }
     }
 
     /// At the end of the log.
@@ -116,8 +125,9 @@ impl TestLog {
         let entry = ControlEntry { index, change, coordinator: Incarnation::default(), nonce: Nonce(0) };
         let ends = (0..self.plan.sources.len() as u16)
             .map(|id| (self.partition.in_source(SourceId(id)), self.records.len() as Offset));
-        let at = ActivationPoint::start(OffsetVector(ends.collect()));
-        self.plan = Arc::new(next_plan(Some(&self.plan), &entry, FormatLevel::NEWEST, &at).unwrap());
+        let mut at = ActivationPoint::start(OffsetVector(ends.collect()));
+        at.maxima.extend(self.decode().last().map(|last| (self.partition, last.max)));
+        self.plan = Arc::new(next_plan(Some(&self.plan), &entry, self.level, &at).unwrap());
     }
 
     fn redefine(&mut self, old: &str, new: &str) {
@@ -149,9 +159,9 @@ impl TestLog {
 
     fn rewritten(&self) -> Self {
         let mut decoder = self.decoder();
-        let records = (0..)
-            .zip(&self.records)
-            .map(|(offset, it)| decoder.erasure_matcher().remains(&placed(offset, it)).unwrap_or_else(|| it.clone()));
+        let records = (0..).zip(&self.records).map(|(offset, it)| {
+            decoder.erasure_matcher().replacement(&placed(offset, it)).unwrap_or_else(|| it.clone())
+        });
         Self { records: records.collect(), ..self.clone() }
     }
 

@@ -139,8 +139,7 @@ impl<'a> LocalSearch<'a> {
             &services.objects,
         );
         let mut count = |dead_letter: DeadLetter| {
-            // The eraser has a replacement only for a dead letter of the keys.
-            let is_found = eraser.remains(&dead_letter)?.is_some();
+            let is_found = eraser.has_erased_data(&dead_letter)?;
             self.count(DEAD_LETTERS, is_found, |mentions| mentions.is_in_record(&dead_letter.as_record()));
             check(self.is_cancelled)
         };
@@ -161,9 +160,9 @@ impl<'a> LocalSearch<'a> {
 
         for source in self.plan.sources.ids() {
             log.for_each(source, &mut |partition, record| {
-                let is_found = eraser
-                    .prepare(partition, record)?
-                    .is_some_and(|topic_eraser| topic_eraser.is_erased(partition, record));
+                let is_found = eraser.prepare(partition, record)?.is_some_and(|topic_eraser| {
+                    topic_eraser.is_erased(partition, record) || topic_eraser.has_erased_image(partition, record)
+                });
                 self.count(LOG, is_found, |mentions| mentions.is_in_record(record));
                 Ok(())
             })?;

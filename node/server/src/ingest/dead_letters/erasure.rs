@@ -43,7 +43,7 @@ impl DeadLetterEraser {
     }
 
     /// Returns what remains of the record after erasure, or `None` if it is unaffected.
-    /// See [`featuregrid_actors::decode::ErasureMatcher::remains`].
+    /// See [`featuregrid_actors::decode::ErasureMatcher::replacement`].
     pub(crate) fn remains(&mut self, dead_letter: &DeadLetter) -> Result<Option<TableRecord>, DeadLetterError> {
         if !may_be_erased(&self.plan, dead_letter) {
             return Ok(None);
@@ -57,7 +57,16 @@ impl DeadLetterEraser {
             let loaded = decoder.schemas().load(&record, |needed| self.schemas.get(needed));
             loaded.map_err(|error| DeadLetterError::Schema(ClassifiedError::of(&error)))?;
         }
-        Ok(decoder.erasure_matcher().remains(&record))
+        Ok(decoder.erasure_matcher().replacement(&record))
+    }
+
+    /// Whether the dead letter has data of an erased key, even in a before image that cannot be removed.
+    pub(crate) fn has_erased_data(&mut self, dead_letter: &DeadLetter) -> Result<bool, DeadLetterError> {
+        if self.remains(dead_letter)?.is_some() {
+            return Ok(true);
+        }
+        let decoder = self.decoders.get_mut(&dead_letter.partition);
+        Ok(decoder.is_some_and(|decoder| decoder.erasure_matcher().has_erased_image(&dead_letter.as_record())))
     }
 
     /// Returns the dead letter without erased data, or `None` if it is erased entirely, in which case no payload

@@ -132,7 +132,8 @@ impl TailCollector for NewestRecords {
 /// Whether the record belongs to an erased key. Refused records need a separate check: the decoder does not skip a
 /// record with an unreadable payload, although its key or a header may identify the entity.
 fn is_erased(record: &PastRecord<'_>, outcome: RecordOutcome, decoder: &mut RecordDecoder) -> bool {
-    if decoder.erased().is_some() {
+    let has_erased_image = record.raw().is_some_and(|raw| decoder.erasure_matcher().blanked(raw).is_some());
+    if decoder.erased().is_some() || has_erased_image {
         return true;
     }
     if outcome.refusal().is_none() {

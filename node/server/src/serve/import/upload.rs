@@ -45,7 +45,7 @@ pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) ->
         plan = node.plans.latest();
         let rewritten = without_erased_rows(node, &plan, &request).await?;
         erased_rows = rewritten.records;
-        if erased_rows > 0 {
+        if rewritten.content != request.content {
             overwrite(&*node.objects, &key, rewritten.content.into(), None, TIMEOUT).await?;
         }
     }

@@ -1,0 +1,29 @@
+//! What an erasure covers besides the earlier records of its keys (`docs/internals/protocols.md`, section X, rules R8
+//! and R9). The reach follows from the definitions and the format level at the activation, and is never stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ids::PartitionId;
+use crate::time::Timestamp;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ErasureReach {
+    /// The sources whose before images stay, because a field read them; `None` if all images stay.
+    pub(crate) before_readers: Option<BTreeSet<String>>,
+    /// For each partition with event ids, the newest time that an erased event can have.
+    pub(crate) newest_events: BTreeMap<PartitionId, Timestamp>,
+}
+
+impl ErasureReach {
+    /// Whether the erasure removes the before images of its keys from the records of this source.
+    #[must_use]
+    pub fn removes_before(&self, source: &str) -> bool {
+        self.before_readers.as_ref().is_some_and(|readers| !readers.contains(source))
+    }
+
+    /// The event time up to which a later event of an erased key may be the copy of an erased event.
+    #[must_use]
+    pub fn copies_until(&self, partition: PartitionId) -> Option<Timestamp> {
+        self.newest_events.get(&partition).copied()
+    }
+}

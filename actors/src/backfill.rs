@@ -15,14 +15,17 @@
 //! - `progress` measures how far a node is.
 //! - `switch` decides when the cluster can switch.
 //! - `fills` handles the lookups of derived sources.
+//! - `new_paths` counts the past records that lack a new or changed path.
 
 pub mod fills;
+mod new_paths;
 mod progress;
 mod seam;
 mod start;
 mod stretch;
 mod switch;
 
+pub use self::new_paths::NewPathCounts;
 pub use self::progress::BackfillProgress;
 pub use self::seam::{ImportProposal, ImportSeam, SeamPass};
 pub use self::start::{PartitionPast, RetainedLog, needed_from, views_before};

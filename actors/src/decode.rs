@@ -12,6 +12,7 @@
 //! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, `explain`
 //! describes what could not be used, and [`LogEndHistory`] bounds staleness.
 
+mod absence;
 mod before_image;
 mod connect;
 mod encoding;
@@ -32,6 +33,7 @@ mod rounding;
 pub mod trigger;
 mod typed;
 
+pub use absence::{AbsenceReport, AbsenceTally};
 pub use explain::{InputReport, RecordExplainer, SchemaComparison};
 pub use extract::FieldExtractor;
 pub use fault::FieldFault;

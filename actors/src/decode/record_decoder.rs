@@ -55,6 +55,7 @@ pub use self::schemas::SchemaLoader;
 use self::table::TableClassifier;
 pub(crate) use self::table::checksum;
 use super::DecodedChunk;
+use super::absence::AbsenceTally;
 use super::fault::FieldFault;
 use super::record::{ParsedRecord, RawRecord, RecordOutcome};
 use super::record_reader::RecordReader;
@@ -305,6 +306,11 @@ impl RecordDecoder {
     /// The rounding of numbers under the active plan since the last call.
     pub fn take_rounding(&mut self) -> RoundingTally {
         std::mem::take(&mut self.chunk.faults.rounding)
+    }
+
+    /// The paths that events have lacked under the active plan.
+    pub fn absence(&mut self) -> &mut AbsenceTally {
+        &mut self.chunk.absence
     }
 
     /// The indexes of the declared fields whose path has not occurred in any event under the active plan.

@@ -12,7 +12,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::schema::ParsedSchema;
 
 use crate::decode::RoundingTally;
-use crate::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
+use crate::decode::{AbsenceReport, DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use crate::ownership::control::ActivationHistory;
 use crate::schemas::NeededSchema;
 
@@ -155,6 +155,10 @@ impl PartitionDecoder {
     #[must_use]
     pub fn record_decoder(&self) -> &RecordDecoder {
         &self.interpreter
+    }
+
+    pub fn take_absence(&mut self) -> Vec<AbsenceReport> {
+        self.interpreter.absence().take_reports()
     }
 
     pub fn take_rounding(&mut self) -> RoundingTally {

@@ -36,6 +36,8 @@ pub struct NodeBackfills {
     /// The last backfill whose past events this node has read.
     last_read: Mutex<Option<ControlIndex>>,
     progress: Mutex<BackfillProgress>,
+    /// The last requested backfill, and the warnings about the records that this node has read for it.
+    warnings: Mutex<(ControlIndex, Vec<String>)>,
     /// A progress message of the fill that this node runs, if any. A fill computes the lookups of a derived source's
     /// past events.
     pub(crate) fill_state: Mutex<Option<String>>,
@@ -49,6 +51,7 @@ impl NodeBackfills {
             rate,
             last_read: Mutex::default(),
             progress: Mutex::default(),
+            warnings: Mutex::default(),
             fill_state: Mutex::default(),
         })
     }
@@ -61,6 +64,12 @@ impl NodeBackfills {
     #[must_use]
     pub fn progress(&self) -> BackfillProgress {
         self.progress.lock().clone()
+    }
+
+    /// This node's warnings for the backfill that began with this entry.
+    pub(crate) fn warnings(&self, backfill: ControlIndex) -> Vec<String> {
+        let (index, warnings) = &*self.warnings.lock();
+        if *index == backfill { warnings.clone() } else { Vec::new() }
     }
 
     /// The name and the progress of each live node. A node that does not reply is reported with no progress.

@@ -116,6 +116,8 @@ impl WaitArguments {
             let waiting_since = Instant::now();
             let status = follow(client, applied.control_index, wait).await?;
             apply_backfill_outcome(&status, &mut applied)?;
+            print_warnings(&status.warnings);
+            applied.warnings.extend_from_slice(&status.warnings);
 
             if status.state == "switched" && !detaches {
                 let remaining_wait = wait.map(|wait| wait.saturating_sub(waiting_since.elapsed()));

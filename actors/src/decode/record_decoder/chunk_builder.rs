@@ -17,6 +17,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::last_record::LastRecord;
 use crate::decode::DecodedChunk;
+use crate::decode::absence::AbsenceTally;
 use crate::decode::fault::{FaultKind, FieldFaults};
 use crate::decode::field::DecodedField;
 use crate::decode::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
@@ -42,6 +43,7 @@ pub(crate) struct ChunkBuilder {
     ended: Option<DecodedChunk>,
     /// The slots whose path has not occurred in any event.
     pub(super) unseen: Vec<FieldSlot>,
+    pub(super) absence: AbsenceTally,
 
     pub(super) last_record: LastRecord,
     /// The event time that settled the last time check: the record's newest if that was in the future, and otherwise
@@ -86,6 +88,7 @@ impl ChunkBuilder {
             imported_until: plan.imports().imported_until(partition.source()),
             open: OpenChunk::at(&start, projectors.len()),
             unseen: all_slots(&plan, partition),
+            absence: AbsenceTally::new(source_of(&plan, partition)),
             plan,
             partition,
             projectors,
@@ -108,6 +111,7 @@ impl ChunkBuilder {
         self.imported_until = plan.imports().imported_until(self.partition.source());
         self.faults.rounding = RoundingTally::default();
         self.unseen = all_slots(&plan, self.partition);
+        self.absence = AbsenceTally::new(source_of(&plan, self.partition));
         self.plan = plan;
         before
     }
@@ -200,6 +204,7 @@ impl ChunkBuilder {
         if !self.unseen.is_empty() {
             self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
         }
+        self.absence.add(event.fields);
 
         let source = source_of(&self.plan, self.partition);
         self.faults.rounding.begin_event();

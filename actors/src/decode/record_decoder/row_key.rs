@@ -255,6 +255,7 @@ impl ChangeClassifier<'_> {
             return;
         }
 
+        self.chunk.absence.retract(&fields);
         let ts = match new.event_time {
             Some(new_time) if enabled(Mutation::U4RetractsAtNewTime) => new_time,
             _ => old_time,

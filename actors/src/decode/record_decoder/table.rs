@@ -176,6 +176,10 @@ impl TableClassifier<'_> {
         counters.rows += 1;
         let outcome = projector.project_version(&input, change, &mut self.chunk.open.rows, &mut self.chunk.faults);
         if outcome == ProjectionOutcome::Row {
+            // A deletion, whose row has no words, is expected to lack the fields.
+            if self.chunk.open.rows.heads().last().is_some_and(|row| row.number_len > 0) {
+                self.chunk.absence.add(event.fields);
+            }
             return RecordOutcome::Routed(1);
         }
         counters.rejected += 1;

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_actors::backfill::{BackfillDecoder, BackfillStretch, StretchOrigin};
+use featuregrid_actors::backfill::{BackfillDecoder, BackfillStretch, NewPathCounts, StretchOrigin};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_archive::catalog::SourceHistory;
@@ -73,6 +73,7 @@ pub(super) fn run(
     state: &Arc<ReaderState>,
 ) -> anyhow::Result<()> {
     let backfill = history.latest().plan.backfill().context("no backfill runs")?;
+    *state.new_paths.lock() = NewPathCounts::new(&history.latest().plan, &backfill.target);
     let mut reader = BackfillReader {
         services,
         history,
@@ -281,7 +282,7 @@ fn process_record(
     // `decode` returns `None` for a record that the decoder has already passed.
     let is_decoded = record.decode(&mut decoder.records, schemas, |_| {})?.is_some();
     if is_decoded {
-        sender.after_record(decoder)?;
+        sender.after_record(decoder, record.offset)?;
     }
     Ok(ControlFlow::Continue(()))
 }

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use featuregrid_actors::backfill::BackfillDecoder;
+use featuregrid_actors::backfill::{BackfillDecoder, NewPathCounts};
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::shard::FrameShare;
 use featuregrid_base::crash::{self, CrashPoint};
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
@@ -33,6 +33,7 @@ pub(super) struct ReaderState {
     /// What the reader is waiting for, as shown in the progress. Empty while it is reading.
     pub(super) waiting_for: Mutex<String>,
     pub(super) rejected_rows: AtomicU64,
+    pub(super) new_paths: Mutex<NewPathCounts>,
     /// Whether the past lookups of all derived sources (the backfill's fills) have been computed.
     pub(super) is_filled: AtomicBool,
 }
@@ -76,7 +77,8 @@ impl<'a> FrameSender<'a> {
     }
 
     /// Counts a record, and sends a frame if one is due.
-    pub(super) fn after_record(&mut self, decoder: &mut BackfillDecoder) -> anyhow::Result<()> {
+    pub(super) fn after_record(&mut self, decoder: &mut BackfillDecoder, offset: Offset) -> anyhow::Result<()> {
+        self.state.new_paths.lock().add(&mut decoder.records, offset);
         self.records += 1;
         let is_due = self.state.rate.is_some_and(|rate| self.records >= rate / FRAMES_PER_SECOND_MIN);
         if is_due || decoder.records.is_full() { self.send(decoder) } else { Ok(()) }

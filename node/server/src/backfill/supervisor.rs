@@ -147,6 +147,11 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
             },
         );
 
+        if !backfill.is_repair() {
+            let warnings = state.new_paths.lock().warnings(&backfill.target);
+            *backfills.warnings.lock() = (backfill.index, warnings);
+        }
+
         // Announce that this node has read the past events, which the reloads of served tables wait for.
         if tick.has_read {
             *backfills.last_read.lock() = Some(backfill.index);

@@ -518,7 +518,7 @@ impl IngestWorker {
                 let has_dead_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;
                 state.decoded.push_back((chunk, if has_dead_letters { ticket } else { NO_DEAD_LETTERS }));
             }
-            state.count_rounding(&self.context);
+            state.count_fields(&self.context);
             state.count();
         }
     }
@@ -755,13 +755,19 @@ impl PartitionState {
         }
     }
 
-    /// Adds the rounded input values to the metrics. Must precede [`Self::count`], after which the records are no
-    /// longer new.
-    fn count_rounding(&mut self, context: &IngestContext) {
+    /// Adds the rounded and the absent input values to the metrics. Must precede [`Self::count`], after which the
+    /// records are no longer new.
+    fn count_fields(&mut self, context: &IngestContext) {
         let Some(decoder) = self.feed.decoder() else { return };
         let tally = decoder.take_rounding();
-        if !tally.is_empty() && decoder.next() > self.counted {
+        let is_new = decoder.next() > self.counted;
+        if !tally.is_empty() && is_new {
             context.metrics.input_problems.add_rounding(decoder.record_decoder(), &tally);
+        }
+
+        let reports = decoder.take_absence();
+        if !reports.is_empty() {
+            context.metrics.input_problems.add_absence(decoder.record_decoder(), &reports, is_new);
         }
     }
 

@@ -64,6 +64,7 @@ pub(super) async fn status(
         is_repair: began.plan.requested_backfill().is_none(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
+        warnings: node.backfills.warnings(began.index),
         nodes: node.backfills.progress_of_all().await.into_iter().filter_map(of_node).collect(),
     };
 

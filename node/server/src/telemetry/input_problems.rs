@@ -1,12 +1,14 @@
-//! Tracks problems with input records: counts bad and rounded field values, and remembers a recent example of each kind
-//! of problem for `featuregrid status`.
+//! Tracks problems with input records: counts bad, rounded and absent field values, and remembers a recent example of
+//! each kind of problem for `featuregrid status`.
 //!
 //! A log reader asks its `ProblemSampler` about every record, which is cheap, and passes only the selected records to
 //! `InputProblems`. A slot is the index of a field, and a slot is "unseen" while no event has contained its path.
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome, RoundingTally, SchemaComparison};
+use featuregrid_actors::decode::{
+    AbsenceReport, RawRecord, RecordDecoder, RecordOutcome, RoundingTally, SchemaComparison,
+};
 use featuregrid_base::clock;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
@@ -28,6 +30,7 @@ const SAMPLE_OFFSETS: u64 = 1024;
 pub struct InputProblems {
     bad: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
     rounded: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
+    absent: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
     state: Mutex<ProblemState>,
 }
 
@@ -51,6 +54,8 @@ struct SourceProblems {
     examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, InputQuotation)>,
     /// The fields that no event has contained, each with an explanation. `None` before the first event.
     unseen: Option<Vec<(FieldSlot, InputQuotation)>>,
+    /// A status line for each field whose path has stopped occurring.
+    stopped: BTreeMap<FieldSlot, String>,
     schemas: SchemaComparison,
     /// Whether a tombstone (a record without a value) was seen. Only the first one causes a warning.
     has_tombstone: bool,
@@ -95,7 +100,8 @@ impl InputProblems {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let bad = family(registry, &names::FIELDS_BAD, IntCounter::default as fn() -> IntCounter);
         let rounded = family(registry, &names::FIELDS_ROUNDED, IntCounter::default as fn() -> IntCounter);
-        Self { bad, rounded, state: Mutex::default() }
+        let absent = family(registry, &names::FIELDS_ABSENT, IntCounter::default as fn() -> IntCounter);
+        Self { bad, rounded, absent, state: Mutex::default() }
     }
 
     /// Notes the record that `decoder` processed last, and returns its explanation if one was made. `is_new` is false
@@ -184,6 +190,37 @@ impl InputProblems {
         }
     }
 
+    /// Notes the paths that the last events of `decoder` have lacked. Only new events are counted.
+    pub fn add_absence(&self, decoder: &RecordDecoder, reports: &[AbsenceReport], is_new: bool) {
+        let source = decoder.source_plan();
+        // The parent of a derived source reports the same paths.
+        if source.is_derived() {
+            return;
+        }
+
+        let mut state = self.state.lock();
+        for report in reports {
+            let Some(field) = source.slots().nth(report.slot) else { continue };
+            if is_new {
+                of(&self.absent, &names::FIELDS_ABSENT, &[source.name.as_str(), field.name.as_str()])
+                    .inc_by(report.events);
+            }
+
+            let Some(problems) = SourceProblems::current(&mut state.sources, decoder) else { continue };
+            if let Some(gap) = report.stopped_for {
+                let line = format!(
+                    "{}: {}: {} has stopped occurring, and was read as null in the last {gap} of the records; if it was renamed, declare both paths and combine them with `coalesce`",
+                    source.name,
+                    field.name,
+                    field.location()
+                );
+                problems.stopped.insert(report.slot, line);
+            } else if report.has_resumed {
+                problems.stopped.remove(&report.slot);
+            }
+        }
+    }
+
     /// One line for each problem of the wanted sources. Omits problems from definitions older than version `index`.
     #[must_use]
     pub fn lines(&self, index: ControlIndex, is_wanted: impl Fn(SourceId) -> bool) -> Vec<InputQuotation> {
@@ -194,6 +231,7 @@ impl InputProblems {
             }
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
+            lines.extend(problems.stopped.values().cloned().map(InputQuotation::from));
             lines.extend(problems.schemas.lines().chain(&problems.rounding_lines).cloned().map(InputQuotation::from));
         }
         lines

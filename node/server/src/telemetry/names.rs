@@ -101,6 +101,12 @@ pub const FIELDS_ROUNDED: MetricDescriptor = counter(
     &["source", "field"],
     "Numbers that had more digits after the point than their declared type",
 );
+/// Paths that did not occur.
+pub const FIELDS_ABSENT: MetricDescriptor = counter(
+    "featuregrid_fields_absent_total",
+    &["source", "field"],
+    "Events and rows that lacked the path of a field, as after a renamed column. An explicit null is not counted",
+);
 /// Late records.
 pub const EVENTS_LATE: MetricDescriptor = counter(
     "featuregrid_events_late_total",
@@ -641,6 +647,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &EVENTS_LATE,
     &FIELDS_BAD,
     &FIELDS_ROUNDED,
+    &FIELDS_ABSENT,
     &DEAD_LETTERS_WRITTEN,
     &DEAD_LETTER_ENTRIES,
     &VIEW_ROWS,

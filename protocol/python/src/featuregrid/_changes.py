@@ -161,6 +161,8 @@ def follow(nodes: NodePool, index: int, show: ShowProgress, context: CallContext
         raise Error(f"the backfill has failed, and nothing has changed: {status.failure}")
     if status.state != "switched":
         raise Error("the backfill was cancelled, or replaced by other definitions")
+    for warning in status.warnings:
+        warn(warning)
     # The change is active, also if the node is too old to list tables, or the caller lacks the right.
     with suppress(UnsupportedNode, PermissionDenied):
         yield from _await_repairs(nodes, index, show, context)

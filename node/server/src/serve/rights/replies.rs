@@ -79,6 +79,7 @@ impl CallerRights<'_> {
         }
 
         let hidden = self.hidden_names();
+        status.warnings.retain(|warning| is_own && !hidden.occur_in(warning));
         for reason in status.nodes.iter_mut().map(|node| &mut node.waiting_for).chain([&mut status.failure]) {
             *reason = if is_own || reason.is_empty() { hidden.redact(reason) } else { HIDDEN.to_owned() };
         }

@@ -124,7 +124,7 @@ sinks:
         let request = plan.erasures.request(&[key], ErasureSalt::default(), Timestamp(0));
         let partition = PartitionId(0);
         let at = OffsetVector([(partition, 10)].into());
-        plan.add_erasure(Erasure { index: ControlIndex(1), request, at, sources: 1 });
+        plan.add_erasure(Erasure { index: ControlIndex(1), request, at, sources: 1, reach: Default::default() });
         let is_erased = |user: &str, index, offset: Option<u64>| {
             let record = SinkRecord {
                 values: vec![Value::Text("7".into()), Value::Text(user.into())],

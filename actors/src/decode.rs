@@ -32,8 +32,10 @@ mod project;
 mod rounding;
 pub mod trigger;
 mod typed;
+mod wrapped_tombstone;
 
 pub use absence::{AbsenceReport, AbsenceTally};
+pub use encoding::decode_encoded;
 pub use explain::{InputReport, RecordExplainer, SchemaComparison};
 pub use extract::FieldExtractor;
 pub use fault::FieldFault;
@@ -49,6 +51,7 @@ pub(crate) use record_decoder::DraftTimes;
 pub(crate) use record_decoder::checksum;
 pub use record_decoder::{ChangedRow, ErasureMatcher, RecordDecoder, SchemaLoader};
 pub use rounding::RoundingTally;
+pub use wrapped_tombstone::is_wrapped_tombstone;
 
 #[cfg(test)]
 mod tests;

@@ -95,7 +95,7 @@ enum CliCommand {
     /// Write first definitions for a file of events or a topic.
     ///
     /// Finds the format, the key, the time and the type of each field in a sample, and adds a feature view with a count
-    /// and some means. For the changes that Debezium captures, the source has `row_key`. If their rows have no clear
+    /// and some means. For changes of database rows, the source has `row_key`. If their rows have no clear
     /// entity or time, it writes a table. The same sample gives the same file. A first case for `featuregrid test` is
     /// written beside it.
     Init(init::InitArguments),

@@ -24,9 +24,10 @@ struct VariableScaleDecimal {
 }
 
 /// Returns the decoded value, or `None` if the value needs no decoding because it is null, empty or already a number.
-pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
+#[must_use]
+pub fn decode_encoded(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
     let encoding = field.rules.encoding?;
-    if encoding == FieldEncoding::Uuid {
+    if encoding.is_uuid() {
         return uuid(value, field);
     }
 
@@ -66,6 +67,7 @@ fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'sta
         // The schema id parser is reused because it reads the text form of a UUID.
         DecodedField::Text(text) => match SchemaId::parse(text) {
             Some(SchemaId::Guid(bytes)) => Some(bytes),
+            _ if field.rules.encoding == Some(FieldEncoding::UuidBase64) => base64_uuid(text),
             _ if is_raw => text.as_bytes().try_into().ok(),
             _ => None,
         },
@@ -79,10 +81,14 @@ fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'sta
     })
 }
 
+pub(super) fn base64_uuid(text: &str) -> Option<[u8; 16]> {
+    (*bytes_of(text, FieldEncoding::Base64)?).try_into().ok()
+}
+
 pub(super) fn bytes_of(text: &str, encoding: FieldEncoding) -> Option<Cow<'_, [u8]>> {
     match encoding {
         FieldEncoding::Binary | FieldEncoding::Uuid => Some(text.as_bytes().into()),
-        FieldEncoding::Base64 => BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned),
+        FieldEncoding::Base64 | FieldEncoding::UuidBase64 => BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned),
         FieldEncoding::Hex => {
             let digits = text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text);
             // Pair the digits from the right, so that an odd count gets an implicit leading zero.

@@ -8,7 +8,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::Timestamp;
 
 use super::connect::{ConnectDecimals, apply_scale};
-use super::encoding;
+use super::encoding::decode_encoded;
 use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
 use super::formats::FormatDecoder;
@@ -163,7 +163,7 @@ impl FieldExtractor {
             let Some(value) = fields.get_mut(*slot) else { break };
             let printed = || value.text().map(|text| text.into_owned().into());
             let new = if field.rules.encoding.is_some() {
-                encoding::decode(value, field)
+                decode_encoded(value, field)
             } else {
                 // `Number` holds the digits of a number as text.
                 match &*value {

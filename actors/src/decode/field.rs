@@ -293,14 +293,17 @@ impl<'a> DecodedField<'a> {
         }
 
         match (self, &rules.pattern) {
-            (Self::Time { count, unit }, _) => rules.unit.unwrap_or(*unit).timestamp(*count),
+            (Self::Time { count, unit }, _) => rules.absolute_time(rules.unit.unwrap_or(*unit).timestamp(*count)?),
             (_, Some(pattern)) => civil::parse_pattern(&self.text()?, pattern, zone()),
             (Self::Text(text), _) => {
                 let number = if can_tell_unit { epoch::parse(text, rules.unit) } else { None };
-                number.or_else(|| Timestamp::parse(text).ok()).or_else(|| civil::parse(text, zone()?))
+                match number {
+                    Some(time) => rules.absolute_time(time),
+                    None => Timestamp::parse(text).ok().or_else(|| civil::parse(text, zone()?)),
+                }
             }
             (Self::Bytes(_), _) => DecodedField::Text(self.text()?).time(rules, can_tell_unit),
-            _ => self.time_of_number(rules, can_tell_unit),
+            _ => rules.absolute_time(self.time_of_number(rules, can_tell_unit)?),
         }
     }
 

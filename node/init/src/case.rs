@@ -8,6 +8,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use crate::column::{ColumnType, TypedColumn, text};
 use crate::names::scalar;
 use crate::roles::{InferredField, InferredSource};
+use crate::sample::time_value;
 
 const EVENTS_MAX: usize = 3;
 /// The number of alternative drafts, each starting at another record, because a record may turn out to be unusable.
@@ -36,8 +37,7 @@ pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<Str
     // A draft takes the row `complete[first]`, and the next rows of the same entity.
     let draft = |first: usize| {
         let CompleteRow { keys, time, .. } = &complete[first];
-        // Only Debezium's changes of database rows have an operation (`op`).
-        let section = if source.kind.op().is_some() { "rows" } else { "events" };
+        let section = if source.kind.has_changes() { "rows" } else { "events" };
         // A table has no event times, and needs only one row for a key.
         let count = if time.is_some() { EVENTS_MAX } else { 1 };
         let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
@@ -95,9 +95,9 @@ fn record(source: &InferredSource, row: usize) -> String {
         None => source.fields.iter().map(|field| &field.column).collect(),
     };
 
-    // A Debezium change is written as a creation, which has the operation `c`.
+    // A change is written as an insert.
     let creation =
-        source.kind.op().map(|op| NestedValue { path: op.iter().map(String::as_str).collect(), text: "c".to_owned() });
+        source.kind.op().map(|op| NestedValue { path: op.path.iter().map(String::as_str).collect(), text: scalar(op.upserts[0]) });
     let mut values: Vec<_> =
         columns.into_iter().filter_map(|column| value(source, column, row)).chain(creation).collect();
     values.sort_by(|one, other| one.path.cmp(&other.path));
@@ -107,6 +107,12 @@ fn record(source: &InferredSource, row: usize) -> String {
 /// The YAML for one cell of the sample; `None` if the cell is null.
 fn value<'c>(source: &InferredSource, column: &'c TypedColumn, row: usize) -> Option<NestedValue<'c>> {
     let value = column.sampled.values.get(row)?;
+    // A typed time is written as text, to which `local` does not apply.
+    let absolute = match (value, &column.of) {
+        (DecodedField::Time { .. }, ColumnType::Time(notation)) => notation.read(value).map(time_value),
+        _ => None,
+    };
+    let value = absolute.as_ref().unwrap_or(value);
     let written = text(value).filter(|text| !text.is_empty() && !source.nulls.contains(&&**text))?;
     // Booleans and numbers are written without quotes.
     let is_plain = match value {

@@ -80,9 +80,13 @@ impl SampledColumn {
         })
     }
 
+    pub(crate) fn texts(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        self.values.iter().filter_map(text)
+    }
+
     /// The usual spellings of null that occur in the column.
     pub(crate) fn null_spellings(&self) -> impl Iterator<Item = &'static str> {
-        let texts: BTreeSet<_> = self.values.iter().filter_map(text).collect();
+        let texts: BTreeSet<_> = self.texts().collect();
         NULL_SPELLINGS.into_iter().filter(move |null| texts.contains(*null))
     }
 
@@ -93,12 +97,19 @@ impl SampledColumn {
 
     /// The last word of the column's name in lower case, such as `at` for `createdAt`.
     pub(crate) fn last_word(&self) -> String {
-        names::last_word(self.path.last().map_or("", String::as_str))
+        // MongoDB's type names say nothing about the column, except for `$date`.
+        let name = self.path.iter().rfind(|name| *name != "$oid" && !name.starts_with("$number"));
+        names::last_word(name.map_or("", String::as_str))
     }
 
     /// Infers the column's type. `zone` is the user's zone for local times. If `is_time` is set, the column was chosen
     /// as the event time, so numbers are read as times whatever its name is.
     pub(crate) fn infer(&self, zone: Option<&str>, is_time: bool) -> ColumnType {
+        if let Some(ConnectType::Timestamp { unit }) = self.connect_type {
+            let rules = self.localize(FieldRules { unit: Some(unit), ..FieldRules::of(ReadingVersion::Two) }, zone);
+            return ColumnType::Time(TimeNotation { rules, lacks_zone: false });
+        }
+
         let values = || self.present(&NULL_SPELLINGS);
         if values().any(|value| matches!(value, DecodedField::Composite(_) | DecodedField::Invalid(_))) {
             return ColumnType::Unsupported;
@@ -166,7 +177,21 @@ impl SampledColumn {
         }
 
         let lacks_zone = rules.zone.is_some() && zone.is_none();
-        Some(TimeNotation { rules, lacks_zone })
+        Some(TimeNotation { rules: self.localize(rules, zone), lacks_zone })
+    }
+
+    /// Whether `rules` would read the wall-clock times of a database as UTC.
+    pub(crate) fn assumes_utc(&self, rules: &FieldRules) -> bool {
+        let is_typed = || self.values.iter().any(|value| matches!(value, DecodedField::Time { .. }));
+        self.has_wall_clock_numbers && rules.zone.is_none() && (rules.unit.is_some() || is_typed())
+    }
+
+    /// Applies the user's zone to numbers that hold wall-clock times.
+    fn localize(&self, rules: FieldRules, zone: Option<&str>) -> FieldRules {
+        match zone.filter(|zone| *zone != "UTC" && self.assumes_utc(&rules)) {
+            Some(zone) => FieldRules { zone: ZoneName::new(zone), is_local: true, ..rules },
+            None => rules,
+        }
     }
 }
 
@@ -239,11 +264,12 @@ impl TimeNotation {
 
     /// The YAML settings for the unit, the pattern and the zone. A plain `type: timestamp` is left to the caller.
     pub(crate) fn settings(&self) -> Vec<String> {
-        let FieldRules { unit, zone, pattern, .. } = &self.rules;
+        let FieldRules { unit, zone, is_local, pattern, .. } = &self.rules;
         let settings = [
             unit.map(|unit| format!("type: timestamp({})", unit.name())),
             pattern.as_deref().map(|pattern| format!("pattern: {}", scalar(pattern))),
             zone.map(|zone| format!("zone: {}", scalar(zone.name()))),
+            is_local.then(|| "local: true".to_owned()),
         ];
         settings.into_iter().flatten().collect()
     }
@@ -253,13 +279,17 @@ impl TypedColumn {
     /// The YAML settings that declare the column's type. Settings from a schema in the records take precedence over the
     /// inferred type. Only the fields of a table can be floats.
     pub(crate) fn settings(&self, is_table: bool) -> String {
-        if let Some(declared) = self.sampled.connect_type {
-            return declared.settings();
+        match (self.sampled.connect_type, self.sampled.encoding) {
+            (Some(ConnectType::Decimal { scale }), _) => format!("type: decimal({scale}), encoding: base64"),
+            (_, Some(encoding)) => format!("{}, encoding: {}", self.type_settings(false), encoding.name()),
+            (_, None) => self.type_settings(is_table),
         }
+    }
 
+    fn type_settings(&self, allows_float: bool) -> String {
         match &self.of {
             ColumnType::Bool => "type: bool".to_owned(),
-            ColumnType::Number(_, scale) if is_table && *scale > SCALE_INFERRED_MAX => "type: float".to_owned(),
+            ColumnType::Number(_, scale) if allows_float && *scale > SCALE_INFERRED_MAX => "type: float".to_owned(),
             ColumnType::Number(whole, scale) => match SCALE_INFERRED_MAX.min(*scale) {
                 scale if needs_wide_decimal(*whole, scale) => format!("type: \"decimal(38, {scale})\""),
                 0 => "type: int".to_owned(),

@@ -90,8 +90,8 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     write_source_settings(source, name, topic, &entity, &mut lines);
     write_fields(source, &mut lines, &mut warnings);
     if let Some(op) = source.kind.op() {
-        lines.add_commented(format!("      op: {}", names::path(op)), "Debezium's operation");
-        lines.add("    delete_if: op == \"d\"");
+        lines.add_commented(format!("      {}: {}", op.name, names::path(&op.path)), "the kind of change");
+        lines.add(format!("    delete_if: {} == \"{}\"", op.name, op.delete));
     }
 
     if let Some(time) = time {
@@ -242,7 +242,7 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
         let line = format!("      {}: {{ {}, {} }}", scalar(name), place(&column.sampled), column.settings(is_table));
         lines.add_commented(line, column.describe(source.expected_rows(), &source.nulls));
 
-        if column.is_rounded() && !is_table {
+        if column.is_rounded() && (!is_table || column.sampled.encoding.is_some()) {
             warnings.push(format!(
                 "`{}` has more than 6 digits after the point, which are rounded; to keep them, raise its scale",
                 column.sampled.label()

@@ -40,7 +40,9 @@ pub struct InferenceOptions {
     pub keys: Vec<String>,
     /// The column of the event time.
     pub time: Option<String>,
-    /// Whether the changes of Debezium become a table even if they could be aggregated.
+    /// Whether each record replaces the row with its record key, even if no envelope shows that.
+    pub has_changes: bool,
+    /// Whether changes of rows become a table even if they could be aggregated.
     pub wants_table: bool,
     /// The most records to read.
     pub records: usize,

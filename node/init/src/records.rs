@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use featuregrid_actors::decode::{
-    RawRecord, RecordDecoder, RecordHeader, RecordHeaders, quote_non_finite, without_prefix,
+    RawRecord, RecordDecoder, RecordHeader, RecordHeaders, is_wrapped_tombstone, quote_non_finite, without_prefix,
 };
 use featuregrid_files::event_files::FileRecord;
 use featuregrid_files::input::cell::TableCell;
@@ -81,13 +81,15 @@ impl SampledRecord {
 }
 
 pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOptions) -> anyhow::Result<EventSample> {
-    let records: Vec<&SampledRecord> = records.iter().filter(|record| record.payload.is_some()).collect();
+    let (tombstones, records): (Vec<&SampledRecord>, Vec<&SampledRecord>) =
+        records.iter().partition(|record| record.payload.as_deref().is_none_or(is_wrapped_tombstone));
     ensure!(!records.is_empty(), "it has no records; produce some events first, or name a file with some");
     let payloads = || records.iter().filter_map(|record| record.payload.as_deref());
     let mut sample = EventSample::default();
     // The rows are in arrival order, and are the payloads of records.
     sample.is_log = true;
     sample.has_records = true;
+    sample.tombstones = tombstones.len();
 
     let is_mostly_json = options.schema.is_none() && 2 * payloads().filter_map(json_object).count() > records.len();
     if is_mostly_json {

@@ -1,12 +1,13 @@
 //! Decides the role of each sampled column: join key, event time, or plain field.
 //!
-//! Envelopes are removed first. Kafka Connect wraps values as `{schema, payload}`, and Debezium wraps a changed row as
-//! `{op, source, before, after}`. Debezium's changes become either a table or a source with `row_key`; `changes`
-//! chooses between these.
+//! `envelopes` are removed first, and `debezium` decodes that tool's special values. Changes of database rows become
+//! either a table or a source with `row_key`; `changes` chooses between these.
 
 mod changes;
+mod debezium;
+mod envelopes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use featuregrid_files::input::names::{find, listed};
@@ -16,6 +17,7 @@ use featuregrid_protocol::plan::{FieldRules, NULL_SPELLINGS, RecordPart};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use self::changes::RowRoles;
+use self::envelopes::{OperationColumn, RecordEnvelopes};
 use crate::InferenceOptions;
 use crate::column::{ColumnType, TimeNotation, TypedColumn};
 use crate::names::identifier;
@@ -25,7 +27,7 @@ use crate::sample::{EventSample, SampledColumn};
 pub(crate) const SKEW_DEFAULT: Span = Span::seconds(300);
 /// The maximum number of fields for which a mean is proposed.
 const MEANS_MAX: usize = 5;
-const AGGREGATES_OR_TABLE: &str = "cannot aggregate these changes of Debezium (for a table, omit `--key` and `--time`)";
+const AGGREGATES_OR_TABLE: &str = "cannot aggregate these changes (for a table, omit `--key` and `--time`)";
 
 pub(crate) struct InferredField {
     pub(crate) name: String,
@@ -49,14 +51,14 @@ pub(crate) struct InferredTime {
     pub(crate) has_undated: bool,
 }
 
-/// The kind of source, with the columns that this kind needs. `op` is the path of Debezium's operation.
+/// The kind of source, with the columns that this kind needs. Without `op`, only tombstones delete rows.
 pub(crate) enum KindRoles {
     Events(Box<InferredTime>),
     Table {
-        op: Vec<String>,
+        op: Option<OperationColumn>,
     },
     ChangingRows {
-        op: Vec<String>,
+        op: Option<OperationColumn>,
         time: Box<InferredTime>,
         /// The number of records without a row, such as deletions.
         rowless: usize,
@@ -71,10 +73,13 @@ impl KindRoles {
         }
     }
 
-    /// The path of Debezium's operation.
-    pub(crate) fn op(&self) -> Option<&[String]> {
+    pub(crate) fn has_changes(&self) -> bool {
+        !matches!(self, Self::Events(_))
+    }
+
+    pub(crate) fn op(&self) -> Option<&OperationColumn> {
         match self {
-            Self::Table { op } | Self::ChangingRows { op, .. } => Some(op),
+            Self::Table { op } | Self::ChangingRows { op, .. } => op.as_ref(),
             Self::Events(_) => None,
         }
     }
@@ -123,103 +128,27 @@ impl InferredSource {
     }
 }
 
-/// The envelopes that the sampled records have.
-struct RecordEnvelopes {
-    /// Whether the payload is in Kafka Connect's envelope.
-    is_payload_wrapped: bool,
-    /// Whether the record key is in Kafka Connect's envelope.
-    is_key_wrapped: bool,
-    is_debezium: bool,
-    /// The path at which Debezium's operation would be.
-    op: Vec<String>,
-}
-
-impl RecordEnvelopes {
-    fn detect(columns: &[SampledColumn]) -> Self {
-        let has = |from: RecordPart, path: &[&str]| {
-            columns.iter().any(|column| column.from == from && column.path.iter().take(path.len()).eq(path))
-        };
-        let [is_payload_wrapped, is_key_wrapped] = [RecordPart::Payload, RecordPart::Key]
-            .map(|from| has(from, &["schema", "type"]) && has(from, &["payload"]));
-
-        let root = if is_payload_wrapped { vec!["payload"] } else { Vec::new() };
-        let in_root = |name| has(RecordPart::Payload, &[&root[..], &[name]].concat());
-        let is_debezium = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
-        let op: Vec<String> = root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect();
-        Self { is_payload_wrapped, is_key_wrapped, is_debezium, op }
-    }
-
-    /// A column's path below Connect's `payload` and Debezium's `after`; `None` for the other columns of an envelope.
-    fn inner_path<'c>(&self, column: &'c SampledColumn) -> Option<&'c [String]> {
-        let is_wrapped = match column.from {
-            RecordPart::Key => self.is_key_wrapped,
-            RecordPart::Payload => self.is_payload_wrapped,
-            _ => false,
-        };
-
-        let mut path = column.path.as_slice();
-        if is_wrapped {
-            path = match path {
-                [first, rest @ ..] if first == "payload" => rest,
-                _ => return None,
-            };
-        }
-        if self.is_debezium && column.from == RecordPart::Payload {
-            path = match path {
-                [first, rest @ ..] if first == "after" && !rest.is_empty() => rest,
-                _ => return None,
-            };
-        }
-        Some(path)
-    }
-
-    /// The columns inside the envelopes, each with its field name and its inferred type.
-    fn inner_columns(&self, all: Vec<SampledColumn>, zone: Option<&str>) -> Vec<(String, TypedColumn)> {
-        // The paths that have nested columns. A null in place of such an object must not become a field.
-        let parents: BTreeSet<_> = all
-            .iter()
-            .flat_map(|column| (0..column.path.len()).map(|end| (column.from.name(), column.path[..end].to_vec())))
-            .collect();
-
-        let mut columns = Vec::new();
-        for sampled in all {
-            let Some(inner_path) = self.inner_path(&sampled) else { continue };
-            if parents.contains(&(sampled.from.name(), sampled.path.clone())) {
-                continue;
-            }
-            // Only a plain record key has an empty path.
-            let name = if inner_path.is_empty() { "key".to_owned() } else { inner_path.join("_") };
-            let is_event_time = false;
-            columns.push((name, TypedColumn { of: sampled.infer(zone, is_event_time), sampled }));
-        }
-        columns
-    }
-}
-
 pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> anyhow::Result<InferredSource> {
-    let all = std::mem::take(&mut sample.columns);
-    let envelopes = RecordEnvelopes::detect(&all);
-    let op_column = all.iter().find(|column| column.from == RecordPart::Payload && column.path == envelopes.op);
-    let rowless = op_column.map_or(0, changes::count_rowless);
-    let mut columns = envelopes.inner_columns(all, options.notation.zone.as_deref());
-    let RecordEnvelopes { is_debezium, op, .. } = envelopes;
+    let mut envelopes = RecordEnvelopes::detect(&sample);
+    envelopes.changes = changes::layout(&envelopes, &mut sample, options)?;
+    debezium::normalize(&mut sample, &envelopes);
+    let has_changes = envelopes.changes.is_some();
+    let op = envelopes.operation(&sample);
+    let rowless = op.as_ref().map_or(0, |op| changes::count_rowless(&sample, op));
+    let mut columns = envelopes.inner_columns(std::mem::take(&mut sample.columns), options.notation.zone.as_deref());
 
-    // Choose the kind of source, its time and its join keys. Debezium's record key is the row's primary key. `row_key`
-    // and `keys` are indexes into `columns`.
+    // Choose the kind of source, its time and its join keys. The record key of a change is the row's primary key.
+    // `row_key` and `keys` are indexes into `columns`.
     let row_key: Vec<usize> =
-        (0..columns.len()).filter(|at| is_debezium && columns[*at].1.sampled.from == RecordPart::Key).collect();
-    let (kind, keys) = if is_debezium {
-        ensure!(
-            !row_key.is_empty(),
-            "its records are changes of Debezium without a key; add a primary key to the table"
-        );
+        (0..columns.len()).filter(|at| has_changes && columns[*at].1.sampled.from == RecordPart::Key).collect();
+    let (kind, keys) = if has_changes {
         match changes::choose(&columns, &row_key, &sample, options).context(AGGREGATES_OR_TABLE)? {
             Some(RowRoles { time, keys }) => (KindRoles::ChangingRows { op, time: Box::new(time), rowless }, keys),
             None => (KindRoles::Table { op }, row_key.clone()),
         }
     } else {
-        ensure!(!options.wants_table, "its records are no changes of Debezium; omit `--table`");
         let (time, keys) = take_time_and_choose_keys(&mut columns, &mut sample, options)?;
+        sample.warnings.extend(changes::resemblance_warning(&columns, &time, sample.tombstones));
         (KindRoles::Events(Box::new(time)), keys)
     };
     ensure!(sample.questions.is_empty(), sample.questions.join("\n"));
@@ -235,6 +164,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         warnings: sample.warnings,
     };
     source.add_fields(columns, &keys, &row_key);
+    source.warnings.extend(debezium::zone_warning(&source, options));
     Ok(source)
 }
 
@@ -262,7 +192,6 @@ fn take_time_and_choose_keys(
 impl InferredSource {
     /// Adds the fields, beginning with the join keys in their order. `keys` and `row_key` are indexes into `columns`.
     fn add_fields(&mut self, columns: Vec<(String, TypedColumn)>, keys: &[usize], row_key: &[usize]) {
-        let is_debezium = self.kind.op().is_some();
         let row_key_names: Vec<String> = row_key.iter().map(|at| columns[*at].0.clone()).collect();
         let mut numbered: Vec<_> = columns.into_iter().enumerate().collect();
         numbered.sort_by_key(|(at, _)| keys.iter().position(|key| key == at).unwrap_or(usize::MAX));
@@ -272,7 +201,7 @@ impl InferredSource {
             let is_key = keys.contains(&at);
             let is_row_key = row_key.contains(&at);
             // For events, `take_time` has already removed the time column.
-            let is_time = is_debezium && self.kind.time().is_some_and(|time| time.column.sampled.path == *path);
+            let is_time = self.kind.has_changes() && self.kind.time().is_some_and(|time| time.column.sampled.path == *path);
             // The payload's copies of the row key get no field.
             let is_plain_field = *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name);
             if is_key || is_row_key || is_plain_field {
@@ -294,16 +223,18 @@ impl InferredSource {
         if is_key || column.of != ColumnType::Text {
             self.nulls.extend(column.sampled.null_spellings());
         }
-        // A key is either an integer (no decimal places, and at most `SCALE_MAX` digits) or text.
+        // A key is either an integer (no decimal places, and at most `SCALE_MAX` digits) or text, unless the
+        // records declare its type.
         let is_integer = matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into());
-        if (is_key || is_row_key) && !is_integer {
+        let is_declared = column.sampled.connect_type.is_some() || column.sampled.encoding.is_some();
+        if (is_key || is_row_key) && !is_integer && !is_declared {
             column.of = ColumnType::Text;
         }
 
         let base = identifier(&name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
         let is_taken = |candidate: &String| {
             self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(candidate))
-                || (candidate == "op" && self.kind.op().is_some())
+                || self.kind.op().is_some_and(|op| candidate == op.name)
         };
         let mut unique_name = base.clone();
         for number in 2.. {

@@ -6,11 +6,11 @@ use featuregrid_actors::decode::DecodedField;
 use featuregrid_files::input::cell::TableCell;
 use featuregrid_files::input::members;
 use featuregrid_protocol::limits::{FIELDS_MAX, PATH_STEPS_MAX};
-use featuregrid_protocol::plan::{RecordPart, TimeUnit};
+use featuregrid_protocol::plan::{FieldEncoding, RecordPart, TimeUnit};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::value::RawValue;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SampledColumn {
     pub(crate) from: RecordPart,
     pub(crate) path: Vec<String>,
@@ -18,30 +18,24 @@ pub(crate) struct SampledColumn {
     pub(crate) values: Vec<DecodedField<'static>>,
     /// The type that a Kafka Connect schema declares for the column.
     pub(crate) connect_type: Option<ConnectType>,
+    /// The encoding from which `values` were decoded.
+    pub(crate) encoding: Option<FieldEncoding>,
+    /// Whether a time that is a number holds the wall-clock time of a database, as if that were UTC.
+    pub(crate) has_wall_clock_numbers: bool,
 }
 
 /// The logical types of Kafka Connect that cannot be inferred from the values alone.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ConnectType {
     Decimal { scale: u8 },
-    Timestamp { unit: &'static str },
-}
-
-impl ConnectType {
-    /// The field settings that read this type.
-    pub(crate) fn settings(self) -> String {
-        match self {
-            Self::Decimal { scale } => format!("type: decimal({scale}), encoding: base64"),
-            Self::Timestamp { unit } => format!("type: timestamp({unit})"),
-        }
-    }
+    Timestamp { unit: TimeUnit },
 }
 
 #[derive(Debug)]
 pub(crate) struct EventSample {
     /// The columns in order of first appearance.
     pub(crate) columns: Vec<SampledColumn>,
-    /// The index in `columns`, by the name of the record part and the path.
+    /// The index in `columns`, by the name of the record part and the path. Valid only while rows are added.
     by_path: BTreeMap<(&'static str, Vec<String>), usize>,
     /// The partition of each row. Pushing an entry starts a new row.
     pub(crate) partitions: Vec<u32>,
@@ -49,6 +43,8 @@ pub(crate) struct EventSample {
     pub(crate) is_log: bool,
     /// Whether the rows were decoded from the payloads of log records, rather than read as the plain rows of a file.
     pub(crate) has_records: bool,
+    /// The number of tombstones, which have no row in the sample.
+    pub(crate) tombstones: usize,
     /// The `format` of the source.
     pub(crate) format: String,
     pub(crate) warnings: Vec<String>,
@@ -65,6 +61,7 @@ impl Default for EventSample {
             partitions: Vec::new(),
             is_log: false,
             has_records: false,
+ tombstones: 0,
             format: "json".to_owned(),
             warnings: Vec::new(),
             questions: Vec::new(),
@@ -77,13 +74,22 @@ impl EventSample {
         self.partitions.len()
     }
 
+    pub(crate) fn find(&self, from: RecordPart, path: &[impl AsRef<str>]) -> Option<&SampledColumn> {
+        self.columns.iter().find(|column| column.path.len() == path.len() && column.is_within(from, path))
+    }
+
+    /// Whether there is a column at `path`, or nested below it.
+    pub(crate) fn has(&self, from: RecordPart, path: &[impl AsRef<str>]) -> bool {
+        self.columns.iter().any(|column| column.is_within(from, path))
+    }
+
     /// Finds or adds a column. Returns `None` for a new column if the limit of fields is reached.
     pub(crate) fn column(&mut self, from: RecordPart, path: &[String]) -> Option<&mut SampledColumn> {
         let next = self.columns.len();
         let place = (from.name(), path.to_vec());
         if !self.by_path.contains_key(&place) && next < FIELDS_MAX {
             self.by_path.insert(place.clone(), next);
-            self.columns.push(SampledColumn { from, path: path.to_vec(), values: Vec::new(), connect_type: None });
+            self.columns.push(SampledColumn { from, path: path.to_vec(), ..SampledColumn::default() });
         }
         self.columns.get_mut(*self.by_path.get(&place)?)
     }
@@ -138,6 +144,10 @@ pub(crate) fn members_in_order(json: &str) -> Option<Vec<(String, &RawValue)>> {
 }
 
 impl SampledColumn {
+    fn is_within(&self, from: RecordPart, path: &[impl AsRef<str>]) -> bool {
+        self.from == from && self.path.iter().take(path.len()).eq(path.iter().map(AsRef::as_ref))
+    }
+
     /// The column's name in flags and messages.
     pub(crate) fn label(&self) -> String {
         let part = match self.from {

@@ -1,13 +1,14 @@
 //! Extracts field paths from Avro and Protobuf schemas, and field types from the JSON envelope of Kafka Connect.
 
+use featuregrid_actors::decode::{DecodedField, decode_encoded};
 use featuregrid_protocol::limits::FIELDS_MAX;
-use featuregrid_protocol::plan::RecordPart;
+use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, RecordPart, TimeUnit};
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::schema::avro::{AvroSchema, AvroType};
 use featuregrid_protocol::schema::protobuf::{MessageMeaning, ProtobufSchema, ProtobufType};
 use serde_json::Value;
 
-use crate::sample::{ConnectType, EventSample};
+use crate::sample::{ConnectType, EventSample, SampledColumn};
 
 /// The maximum nesting depth, which cuts off recursive types.
 const DEPTH_MAX: usize = 6;
@@ -76,8 +77,23 @@ pub(crate) fn add_connect_settings(sample: &mut EventSample, part: RecordPart, j
             && let [first, inner_path @ ..] = column.path.as_slice()
             && first == "payload"
         {
-            column.connect_type = schema_at(&envelope["schema"], inner_path).and_then(connect_type);
+            let Some(schema) = schema_at(&envelope["schema"], inner_path) else { continue };
+            column.connect_type = connect_type(schema);
+            if schema["type"] == "bytes" && schema["name"].is_null() {
+                decode_uuids(column);
+            }
         }
+    }
+}
+
+/// Reads a binary column as UUIDs, if it has values and all have 16 bytes.
+fn decode_uuids(column: &mut SampledColumn) {
+    let encoding = Some(FieldEncoding::UuidBase64);
+    let field = FieldPlan { rules: FieldRules { encoding, ..FieldRules::default() }, ..FieldPlan::default() };
+    let uuids: Vec<_> = column.values.iter().map(|value| decode_encoded(value, &field).unwrap_or_default()).collect();
+    if column.texts().next().is_some() && !uuids.iter().any(|uuid| matches!(uuid, DecodedField::Invalid(_))) {
+        column.values = uuids;
+        column.encoding = encoding;
     }
 }
 
@@ -96,10 +112,10 @@ fn connect_type(schema: &Value) -> Option<ConnectType> {
             let scale = schema["parameters"]["scale"].as_str()?.parse::<u8>().ok()?;
             return Some(ConnectType::Decimal { scale });
         }
-        "Date" => "days",
-        "Timestamp" => "ms",
-        "MicroTimestamp" => "us",
-        "NanoTimestamp" => "ns",
+        "Date" => TimeUnit::Days,
+        "Timestamp" => TimeUnit::Millis,
+        "MicroTimestamp" => TimeUnit::Micros,
+        "NanoTimestamp" => TimeUnit::Nanos,
         _ => return None,
     };
     Some(ConnectType::Timestamp { unit })

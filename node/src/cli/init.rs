@@ -44,7 +44,10 @@ pub(super) struct InitArguments {
     /// The timestamp of a Kafka record is record.timestamp.
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
-    /// For changes from Debezium, write a table even if their rows have a key and a time for aggregates.
+    /// Read each record as the new version of the row with its record key [default: for Debezium, Maxwell and DMS].
+    #[arg(long)]
+    changes: bool,
+    /// For changes of rows, write a table even if the rows have a key and a time for aggregates.
     #[arg(long, conflicts_with_all = ["key", "time"])]
     table: bool,
     /// Name of the project and the source [default: that of the file or topic].
@@ -87,6 +90,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         name: arguments.name.clone(),
         keys: arguments.key.clone(),
         time: arguments.time.clone(),
+        has_changes: arguments.changes,
         wants_table: arguments.table,
         records: arguments.sample as usize,
         notation: arguments.format.notation(),

@@ -9,7 +9,7 @@ use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKin
 use crate::plan::sink::SinkDestination;
 use crate::plan::{
     ConstantValue, ErrorPolicy, FeaturePlan, FieldPlan, FieldSlot, JoinKey, MissingPolicy, ObjectKind, Operator,
-    PathStep, Plan, RecordPart, ServiceResult, SourcePlan, ViewPlan,
+    PathStep, Plan, RecordPart, ServiceResult, SourcePlan, TimeUnit, ViewPlan,
 };
 
 /// The fields in which Debezium, a change data capture tool, writes the time of a change or snapshot.
@@ -32,6 +32,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     found.extend(plan.row_views.iter().flat_map(|rows| row_key_warnings(plan.source_of(rows), rows)));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
     add_json_paths(plan, &mut found);
+    add_ignored_zones(plan, &mut found);
     add_skipped_events(plan, &mut found);
     found.into_iter().collect()
 }
@@ -65,6 +66,27 @@ fn add_json_paths(plan: &Plan, found: &mut BTreeSet<String>) {
                     source.name,
                     field.name,
                     PathStep::join(rest)
+                ));
+            }
+        }
+    }
+}
+
+/// Warns about a `zone` on a field whose times are probably numbers. Without `local`, numbers are in UTC.
+fn add_ignored_zones(plan: &Plan, found: &mut BTreeSet<String>) {
+    for source in plan.sources.iter().filter(|source| !source.is_derived()) {
+        for FieldPlan { name, rules, .. } in source.slots() {
+            let Some(zone) = rules.zone.filter(|zone| zone.name() != "UTC" && !rules.is_local) else { continue };
+            let has_numbers = match rules.unit {
+                Some(unit) => unit != TimeUnit::Excel,
+                None => source.format.is_binary() && rules.pattern.is_none(),
+            };
+            let remedy = if source.files().is_some() { "export them as texts" } else { "add `local: true`" };
+            if has_numbers {
+                found.insert(format!(
+                    "source `{}`: the `zone` of `{name}` applies only to texts, and numbers are read as UTC; if they hold the wall-clock time of {}, as Debezium's do for DATETIME and TIMESTAMP WITHOUT TIME ZONE, {remedy}",
+                    source.name,
+                    zone.name()
                 ));
             }
         }
@@ -146,7 +168,7 @@ fn counted_snapshot(source: &SourcePlan, view: &ViewPlan) -> Option<String> {
     let op = source.fields.iter().position(|field| field.path.last().and_then(PathStep::name) == Some("op"))?;
     let excludes_snapshots = view.filter.as_ref().and_then(|filter| truth_for_snapshot(filter, op)) == Some(false);
     (!excludes_snapshots).then(|| format!(
-        "feature view `{}` counts the rows of Debezium's snapshot as new events, at the time of each snapshot; write `where: {} == \"c\"`, or follow the changes of rows with `row_key`",
+        "feature view `{}` counts the rows of Debezium's snapshot as new events, at the time of each snapshot; follow the changes of rows with `row_key`, or write `where: {} == \"c\"` to count only new inserts, without their updates and deletes",
         view.name, source.fields[op].name
     ))
 }

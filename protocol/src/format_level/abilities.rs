@@ -99,6 +99,10 @@ impl FormatLevel {
     pub const LOOKUP_CUTOFFS: Self = Self::FIVE;
     /// A source with `row_key` has partial coverage if retention has deleted changes that were never loaded.
     pub const LOST_ROWS: Self = Self::FIVE;
+    /// In the topic of a table, Kafka Connect's envelope with a null payload is a tombstone.
+    pub const WRAPPED_TOMBSTONES: Self = Self::FIVE;
+    /// A loader carries a row's previous value over Debezium's placeholder for an unchanged column.
+    pub const CARRIED_VALUES: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.
     pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;
     /// An erasure removes the old row from a change, such as Debezium's `before`.

@@ -9,6 +9,7 @@ use super::{FieldKind, ZoneName};
 use crate::number;
 use crate::path::PathStep;
 use crate::time::epoch::TimeUnit;
+use crate::time::{Timestamp, civil};
 
 /// How pandas, R, spreadsheets and databases write null. A spelling is read as null only if `nulls` lists it.
 pub const NULL_SPELLINGS: [&str; 14] =
@@ -123,6 +124,9 @@ pub struct FieldRules {
     pub unit: Option<TimeUnit>,
     /// The zone of times that are written without an offset.
     pub zone: Option<ZoneName>,
+    /// Whether numbers and typed times hold the wall-clock time of `zone`, written as if it were UTC.
+    #[serde(default)]
+    pub is_local: bool,
     /// A `strptime` pattern.
     pub pattern: Option<String>,
     pub encoding: Option<FieldEncoding>,
@@ -143,6 +147,13 @@ impl FieldRules {
         Self { reading, on_error, ..Self::default() }
     }
 
+    /// The true time of a number or a typed time that was read as UTC. The two differ only with `local: true`.
+    #[must_use]
+    #[inline]
+    pub fn absolute_time(&self, time: Timestamp) -> Option<Timestamp> {
+        if self.is_local { civil::as_local(time, self.zone?.name()) } else { Some(time) }
+    }
+
     /// Whether `nulls` lists `text`. If `is_number`, other spellings of the same number match too.
     #[must_use]
     pub fn lists_as_null(&self, text: &str, is_number: bool) -> bool {
@@ -157,6 +168,7 @@ impl FieldRules {
         let settings = [
             ("type", self.unit.map(|unit| format!("timestamp({})", unit.name()))),
             ("zone", self.zone.map(String::from)),
+            ("local", self.is_local.then(|| "true".to_owned())),
             ("encoding", self.encoding.map(|encoding| encoding.name().to_owned())),
             ("on_error", (self.on_error != Self::of(self.reading).on_error).then(|| self.on_error.name().to_owned())),
             ("pattern", self.pattern.clone()),
@@ -206,10 +218,17 @@ pub enum FieldEncoding {
     Binary,
     /// The 16 bytes of a UUID, which become its usual text.
     Uuid,
+    /// Like `Uuid`, with the bytes in base64, as JSON has them for a binary column.
+    UuidBase64,
 }
 
 impl FieldEncoding {
-    pub const ALL: [Self; 4] = [Self::Base64, Self::Hex, Self::Binary, Self::Uuid];
+    pub const ALL: [Self; 5] = [Self::Base64, Self::Hex, Self::Binary, Self::Uuid, Self::UuidBase64];
+
+    #[must_use]
+    pub fn is_uuid(self) -> bool {
+        matches!(self, Self::Uuid | Self::UuidBase64)
+    }
 
     /// The name in definitions.
     #[must_use]
@@ -219,6 +238,7 @@ impl FieldEncoding {
             Self::Hex => "hex",
             Self::Binary => "binary",
             Self::Uuid => "uuid",
+            Self::UuidBase64 => "uuid_base64",
         }
     }
 }

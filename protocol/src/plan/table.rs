@@ -179,6 +179,12 @@ impl SourcePlan {
         [&self.origin(), &self.columns().join(" "), &created.unwrap_or_default(), mark, order].join("\n")
     }
 
+    /// Whether the records of a topic replace rows: those of a table, or of a source with `row_key`.
+    #[must_use]
+    pub fn has_row_topic(&self) -> bool {
+        self.has_table_log() && self.files().is_none()
+    }
+
     /// Where the rows of a table come from, for messages: its topic, or `CONNECTION/PATH`.
     #[must_use]
     pub fn origin(&self) -> String {

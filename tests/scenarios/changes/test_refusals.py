@@ -76,6 +76,7 @@ def assert_named(servers, mistake):
     line = mistake.definitions[: mistake.definitions.index(MARK)].count("\n") + 1
     message = rf"file.yaml:{line}:\d+: (?!.*unknown key)(?=.*row_key)(?=.*{mistake.pattern}).*[;:] "
     assert done.returncode == 1 and re.search(message, done.stderr), done.stderr
+    assert "without `row_key`" not in done.stderr, "replaced rows would count in an event source"
 
 
 @pytest.mark.quick

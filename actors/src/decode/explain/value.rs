@@ -13,12 +13,12 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
 
 use super::one_line;
-use crate::decode::encoding::bytes_of;
+use crate::decode::encoding::{base64_uuid, bytes_of};
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::field::DecodedField;
 use crate::decode::project::UNAVAILABLE;
 
-const UNAVAILABLE_ADVICE: &str = "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL";
+const UNAVAILABLE_ADVICE: &str = "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL, and take a new snapshot";
 
 /// Quotes the faulty value and states what is wrong with it.
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
@@ -69,7 +69,10 @@ fn describe_invalid(field: &FieldPlan, fault: &FieldFault, text: &str) -> String
     if text == UNAVAILABLE {
         return UNAVAILABLE_ADVICE.to_owned();
     }
-    if field.rules.encoding == Some(FieldEncoding::Uuid) {
+    if field.rules.encoding == Some(FieldEncoding::Uuid) && base64_uuid(text).is_some() {
+        return "is not the 16 bytes of a UUID, but their base64; write encoding: uuid_base64".to_owned();
+    }
+    if field.rules.encoding.is_some_and(FieldEncoding::is_uuid) {
         return "is not the 16 bytes of a UUID".to_owned();
     }
     if fault.may_be_uuid {
@@ -149,7 +152,10 @@ fn advice(value: &DecodedField<'_>, wanted: ValueType, rules: &FieldRules) -> Op
         (ValueType::Text, _) if rules.reading == ReadingVersion::One => "reading: 2 takes it as text",
         (_, DecodedField::Text(text)) if text.starts_with("0x") => "hexadecimal numbers need encoding: hex",
         (_, DecodedField::Text(text)) if text.starts_with('\0') => "big-endian numbers need encoding: binary",
-        (ValueType::Decimal(_) | ValueType::Int, DecodedField::Text(text)) if resembles_base64(text) => DEBEZIUM,
+        (ValueType::Decimal(_) | ValueType::Int, DecodedField::Text(text)) if resembles_base64(text) => {
+            // With another scale, the same bytes would silently be another number.
+            return Some(format!("{DEBEZIUM}, and the scale of their column"));
+        }
         _ => return None,
     };
     Some(advice.to_owned())

@@ -412,7 +412,8 @@ impl<'p> FieldColumn<'p> {
             TableCell::Bytes(bytes) if self.field.rules.encoding.is_some() => DecodedField::Bytes(bytes),
             TableCell::Time(time) | TableCell::Date(time) if self.usage == FieldUse::Time => {
                 // Pass the time as text, because a declared unit would override the microseconds of a count.
-                if self.field.rules.unit.is_some() {
+                if self.field.rules.unit.is_some() || self.field.rules.is_local {
+                    let time = self.field.rules.absolute_time(time).unwrap_or(time);
                     return DecodedField::Text(time.to_string().into());
                 }
                 DecodedField::Time { count: time.0, unit: TimeUnit::Micros }

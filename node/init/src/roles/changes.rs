@@ -1,5 +1,5 @@
-//! Decides whether Debezium change records are aggregated, or become a plain table. To be aggregated, the rows need a
-//! creation time and the key of an entity that several rows share.
+//! Decides whether records are changes of rows, and whether these are aggregated or become a plain table. To be
+//! aggregated, the rows need a creation time and the key of an entity that several rows share.
 //!
 //! `row_key` has the indexes of the columns that form a row's primary key. `only` selects the single column that meets
 //! a condition. If there is none or several, it fails with a message built from the three texts in `role`: what was
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 use featuregrid_protocol::plan::{NULL_SPELLINGS, RecordPart};
 
+use super::envelopes::{ChangeLayout, OperationColumn, RecordEnvelopes};
 use super::{InferredTime, SKEW_DEFAULT, choose_keys, is_named_like_key, named, only, read_time};
 use crate::InferenceOptions;
 use crate::column::{ColumnType, TypedColumn, text};
@@ -18,6 +19,7 @@ use crate::sample::{EventSample, SampledColumn};
 const CREATION_WORDS: [&str; 5] = ["creat", "insert", "placed", "ordered", "opened"];
 /// Words that mark a time as unsuitable, because a row would move between windows whenever it changes.
 const CHANGE_WORDS: [&str; 5] = ["update", "modif", "change", "delete", "last"];
+const COUNTED_AS_EVENTS: &str = "so each update counts as another event, and deleted rows still count";
 
 pub(super) struct RowRoles {
     pub(super) time: InferredTime,
@@ -25,9 +27,65 @@ pub(super) struct RowRoles {
     pub(super) keys: Vec<usize>,
 }
 
-/// Counts the records without a row, such as deletions. Only creations, snapshot reads and updates have one.
-pub(super) fn count_rowless(op: &SampledColumn) -> usize {
-    op.values.iter().filter_map(text).filter(|op| !["c", "r", "u"].contains(&&**op)).count()
+/// The layout in which the records are read as changes, or `None` if they are read as events.
+pub(super) fn layout(
+    envelopes: &RecordEnvelopes,
+    sample: &mut EventSample,
+    options: &InferenceOptions,
+) -> anyhow::Result<Option<ChangeLayout>> {
+    let is_requested = options.wants_table || options.has_changes;
+    let Some(layout) = envelopes.changes.or(is_requested.then_some(ChangeLayout::Flattened)) else { return Ok(None) };
+
+    if !envelopes.has_record_key(sample) {
+        ensure!(
+            layout != ChangeLayout::Debezium,
+            "its records are changes of Debezium without a key; add a primary key to the table"
+        );
+        ensure!(!is_requested, "its records have no key that identifies a row; omit `--table` and `--changes`");
+        sample.warnings.push(format!(
+            "the records are changes of rows, but have no record key, {COUNTED_AS_EVENTS}; for the current rows, sample a topic with keys, or add `row_key` and `delete_if`"
+        ));
+        return Ok(None);
+    }
+
+    envelopes.check_row_identity(sample)?;
+    if matches!(layout, ChangeLayout::Maxwell | ChangeLayout::Dms) {
+        let warning = "an update of a primary key arrives without a delete, so the row would also stay under its old key; if primary keys change, publish a tombstone for each old one";
+        sample.warnings.push(warning.to_owned());
+    }
+    Ok(Some(layout))
+}
+
+/// Warns about events that may be flattened changes, which have no envelope to prove that.
+pub(super) fn resemblance_warning(
+    columns: &[(String, TypedColumn)],
+    time: &InferredTime,
+    tombstones: usize,
+) -> Option<String> {
+    // Connectors write a primary key as an object, and the versions of a row share their creation time.
+    let all = columns.iter().map(|(_, column)| &column.sampled);
+    let key: Vec<_> = all.filter(|column| column.from == RecordPart::Key && !column.path.is_empty()).collect();
+    let key_and_time = |row: usize| -> Option<Vec<_>> {
+        key.iter().copied().chain([&time.column.sampled]).map(|column| text(column.values.get(row)?)).collect()
+    };
+    let versions: Vec<_> = (0..time.column.sampled.values.len()).filter_map(key_and_time).collect();
+
+    let sign = if tombstones > 0 {
+        "the sample has tombstones"
+    } else if !key.is_empty() && BTreeSet::from_iter(&versions).len() < versions.len() {
+        "record keys repeat with the same time"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{sign}, as in changes of rows, but the source has no `row_key`, {COUNTED_AS_EVENTS}; if a record replaces the row with its key, add `--changes`"
+    ))
+}
+
+/// Counts the records that need no row, such as deletions.
+pub(super) fn count_rowless(sample: &EventSample, op: &OperationColumn) -> usize {
+    let column = sample.find(RecordPart::Payload, &op.path);
+    column.map_or(0, |column| column.texts().filter(|value| !op.upserts.contains(&&**value)).count())
 }
 
 /// Chooses the time and the keys for aggregation. Returns `None` for a table, which is also the default if the sample
@@ -71,10 +129,8 @@ fn choose_time(
     read_time(columns, at, sample, options)
 }
 
-/// Whether the values look like times, or a schema in the records declares them as such.
 fn has_times(column: &TypedColumn) -> bool {
-    // `settings` renders the column's type as YAML. The argument, `is_table`, does not matter for times.
-    matches!(column.of, ColumnType::Time(_)) || column.settings(false).starts_with("type: timestamp")
+    matches!(column.of, ColumnType::Time(_))
 }
 
 fn choose_entity(

@@ -56,7 +56,7 @@ pub(super) fn key_of(view: &ViewPlan, source: &SourcePlan) -> Vec<String> {
 /// A placeholder value of the field's type.
 fn value(field: &FieldPlan, now: Timestamp) -> Value {
     match field.kind {
-        Some(FieldKind::Text) if field.rules.encoding == Some(FieldEncoding::Uuid) => json!(uuid_text([0; 16])),
+        Some(FieldKind::Text) if field.rules.encoding.is_some_and(FieldEncoding::is_uuid) => json!(uuid_text([0; 16])),
         None | Some(FieldKind::Text) => json!(NAME),
         Some(FieldKind::Bool) => json!(true),
         Some(FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float) => json!(1),

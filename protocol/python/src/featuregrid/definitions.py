@@ -30,6 +30,7 @@ def infer(
     *,
     key: str | Sequence[str] | None = None,
     time: str | None = None,
+    changes: bool = False,
     table: bool = False,
     name: str | None = None,
     sample: int = 10_000,
@@ -43,7 +44,8 @@ def infer(
         events: A frame, a list of dicts, an Arrow stream, a file or a folder.
         key: The columns of the join keys. Default: the only one that is named like `user_id` and whose values repeat.
         time: The column of the event time. Default: the only one with times.
-        table: Whether changes from Debezium become a table even if they could be aggregated.
+        changes: Whether each log record replaces the row with its key. Default: for Debezium, Maxwell and DMS.
+        table: Whether changes of rows become a table even if they could be aggregated.
         name: That of the project and the source. Default: that of the file, or `events`.
         sample: The number of rows to read.
         zone, decimal_mark, date_order: As in `training_set`.
@@ -55,7 +57,7 @@ def infer(
 
             events = write_table(events, "events", zone, folder)
         keys = key if key is None or isinstance(key, str) else ",".join(key)
-        options = flags(key=keys, time=time, table=table, name=name, sample=sample)
+        options = flags(key=keys, time=time, changes=changes, table=table, name=name, sample=sample)
         options += flags(zone=zone, decimal_mark=decimal_mark, date_order=date_order)
         report = run_program("init", *options, "--output=-", "--report=json", "--", os.fspath(events))
     inferred: DefinitionsDict = report["definitions"]

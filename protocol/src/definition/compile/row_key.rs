@@ -12,7 +12,8 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::TextLocation;
 use crate::plan::{BinaryFormat, MeasureType, Operator, RecordFormat, RowKeyPlan, SourcePlan, Window, WindowShift};
 
-const AS_EVENTS: &str = "or define it on a second source over the same topic, without `row_key`";
+/// An event source over the same topic is no remedy, because replaced and deleted rows would still count in it.
+const AS_TABLE: &str = "or compute the value in the database, and load it as a table";
 
 /// Returns `None` if the source has no `row_key`, or after reporting an error.
 pub(super) fn resolve(
@@ -58,7 +59,7 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
         if !first.operator.is_retractable() {
             let remedy = match first.operator {
                 Operator::Histogram | Operator::Any | Operator::All => "use `count` with `where`".to_owned(),
-                _ => format!("use count, rate, sum, mean, variance, stddev or a `decayed_` one, {AS_EVENTS}"),
+                _ => format!("use count, rate, sum, mean, variance, stddev or a `decayed_` one, {AS_TABLE}"),
             };
             refuse(at, &quoted(first.operator.name()), &format!("a changed row cannot be taken out of it; {remedy}"));
         } else if let MeasureType::WideDecimals(scale) = view.measures[first.measure].items() {
@@ -76,7 +77,7 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
                 Window::Exact { .. } => "`hop: exact`",
                 _ => continue,
             };
-            refuse(named.name.at, what, &no_times(&format!("use a rolling window with a hop, {AS_EVENTS}")));
+            refuse(named.name.at, what, &no_times(&format!("use a rolling window with a hop, {AS_TABLE}")));
         }
     }
 }

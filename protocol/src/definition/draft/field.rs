@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression, list};
-use crate::definition::shape::{METADATA_KEYS, SectionKeys, YamlSection, path, reject, with_metadata};
+use crate::definition::shape::{truth, METADATA_KEYS, SectionKeys, YamlSection, path, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
 use crate::format_level::FormatLevel;
@@ -20,11 +20,11 @@ use crate::time::{Timestamp, civil, zone};
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const FIELD: SectionKeys = SectionKeys {
-    known: with_metadata!["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error", "nulls"],
+    known: with_metadata!["path", "type", "expr", "from", "zone", "local", "pattern", "encoding", "on_error", "nulls"],
     unsupported: &[],
 };
 pub(super) const EVENT_TIMESTAMP: SectionKeys =
-    SectionKeys { known: &["path", "type", "from", "zone", "pattern", "encoding"], unsupported: &[] };
+    SectionKeys { known: &["path", "type", "from", "zone", "local", "pattern", "encoding"], unsupported: &[] };
 pub(super) const EVENT_ID: SectionKeys =
     SectionKeys { known: &["path", "type", "from", "encoding", "on_error"], unsupported: &[] };
 /// The keys that format level 1 supports. All other keys need level 2.
@@ -200,6 +200,7 @@ fn read_settings(
         return DeclaredType::Invalid;
     }
     read_time_rules(section, field, errors);
+    read_local(section, field, errors);
     if read_encoding(section, field, errors).is_none() {
         return DeclaredType::Invalid;
     }
@@ -227,8 +228,9 @@ fn read_encoding(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut 
         return Some(());
     };
     field.rules.encoding = Some(encoding.value);
-    if encoding.value == FieldEncoding::Uuid {
-        errors.require_level(FormatLevel::THREE, encoding.at, "`encoding: uuid`");
+    if encoding.value.is_uuid() {
+        let needed = if encoding.value == FieldEncoding::Uuid { FormatLevel::THREE } else { FormatLevel::FIVE };
+        errors.require_level(needed, encoding.at, format!("`encoding: {}`", encoding.value.name()));
         if field.kind != Some(FieldKind::Text) {
             errors.add(encoding.at, format!("{}: a UUID is text; write `type: text`", section.label("encoding")));
             return None;
@@ -335,6 +337,27 @@ fn read_time_rules(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mu
         }
         None => field.rules.pattern = Some(word.value),
     }
+}
+
+/// Reads `local`, which applies the field's `zone` to numbers too.
+fn read_local(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) {
+    let Some(word) = section.text("local", errors) else { return };
+    errors.require_level(FormatLevel::FIVE, word.at, "`local`");
+    if truth(&word, errors) != Some(true) {
+        return;
+    }
+
+    let problem = if field.from == RecordPart::Record {
+        "does not apply to the timestamp of a record, which is always in UTC; remove it"
+    } else if field.rules.pattern.is_some() || field.rules.unit == Some(TimeUnit::Excel) {
+        "is not needed with a `pattern` or timestamp(excel), whose times are already in `zone`; remove it"
+    } else if section.get("zone").is_none() {
+        "needs the time zone of the database; add, for example, `zone: Asia/Tokyo`"
+    } else {
+        field.rules.is_local = true;
+        return;
+    };
+    errors.add(word.at, format!("{} {problem}", section.label("local")));
 }
 
 fn pattern_problem(pattern: &str, section: &YamlSection<'_>, rules: &FieldRules) -> Option<&'static str> {

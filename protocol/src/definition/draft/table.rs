@@ -254,6 +254,10 @@ fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors:
         let name = quoted(&field.name);
         errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
     }
+    if has_files && field.rules.is_local {
+        let advice = "export local times as texts, to which `zone` alone applies";
+        errors.add(at, format!("{}: a table of files has no `local`; {advice}", quoted(&field.name)));
+    }
     if has_files && let Some(PathStep::Name(column)) = field.path.first_mut() {
         *column = folded_name(column).collect();
     }

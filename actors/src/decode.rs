@@ -14,6 +14,7 @@
 
 mod absence;
 mod before_image;
+mod carried;
 mod connect;
 mod encoding;
 mod explode;
@@ -25,6 +26,7 @@ mod formats;
 mod headers;
 mod json;
 mod log_ends;
+mod placeholder;
 mod record;
 mod record_decoder;
 mod record_reader;
@@ -45,11 +47,12 @@ pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
 pub use json::lenient::{quote_non_finite, without_prefix};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
+pub use placeholder::is_placeholder;
 pub(crate) use project::LookupArguments;
 pub use record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 pub(crate) use record_decoder::DraftTimes;
-pub(crate) use record_decoder::checksum;
-pub use record_decoder::{ChangedRow, ErasureMatcher, RecordDecoder, SchemaLoader};
+pub use record_decoder::{ChangedRow, ErasureMatcher, FileRowValues, RecordDecoder, SchemaLoader};
+pub(crate) use record_decoder::{RowValues, checksum};
 pub use rounding::RoundingTally;
 pub use wrapped_tombstone::is_wrapped_tombstone;
 

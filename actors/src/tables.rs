@@ -22,6 +22,7 @@
 //!   finds the rows that a new table would lack after a compaction.
 
 mod before_images;
+mod carry_forward;
 mod check;
 mod compare;
 mod current_rows;

@@ -88,7 +88,9 @@ pub(super) fn base64_uuid(text: &str) -> Option<[u8; 16]> {
 pub(super) fn bytes_of(text: &str, encoding: FieldEncoding) -> Option<Cow<'_, [u8]>> {
     match encoding {
         FieldEncoding::Binary | FieldEncoding::Uuid => Some(text.as_bytes().into()),
-        FieldEncoding::Base64 | FieldEncoding::UuidBase64 => BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned),
+        FieldEncoding::Base64 | FieldEncoding::UuidBase64 => {
+            BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned)
+        }
         FieldEncoding::Hex => {
             let digits = text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text);
             // Pair the digits from the right, so that an odd count gets an implicit leading zero.

@@ -7,12 +7,15 @@ use featuregrid_protocol::plan::{
 };
 use featuregrid_protocol::time::Timestamp;
 
+use super::carried::CarriedFields;
 use super::connect::{ConnectDecimals, apply_scale};
 use super::encoding::decode_encoded;
 use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
 use super::formats::FormatDecoder;
+use super::headers::RecordHeaders;
 use super::json::JsonDecoder;
+use super::placeholder::PlaceholderFinder;
 use super::record::{DeadReason, RawRecord};
 
 #[derive(Debug)]
@@ -33,6 +36,15 @@ pub struct FieldExtractor {
     /// decimal is in the schema that each JSON record carries.
     payload_decimals: Option<Box<ConnectDecimals>>,
     key_decimals: Option<Box<ConnectDecimals>>,
+    /// Set if the records of a topic replace rows.
+    pub(super) unchanged: Option<Box<UnchangedColumns>>,
+}
+
+/// Finds the fields that an update has left out, and reads their previous values.
+#[derive(Debug)]
+pub(super) struct UnchangedColumns {
+    pub(super) finder: PlaceholderFinder,
+    pub(super) fields: CarriedFields,
 }
 
 /// The location of a value outside the payload. A decoder is present if the path continues inside the key or header.
@@ -69,12 +81,29 @@ impl FieldExtractor {
             with_nulls: with_nulls.map(|(slot, field)| (slot, field.clone())).collect(),
             payload_decimals: ConnectDecimals::new(source, RecordPart::Payload).map(Box::new),
             key_decimals: ConnectDecimals::new(source, RecordPart::Key).map(Box::new),
+            unchanged: source.has_row_topic().then(|| {
+                Box::new(UnchangedColumns {
+                    finder: PlaceholderFinder::new(source),
+                    fields: CarriedFields::new(source),
+                })
+            }),
         }
     }
 
     /// Resets `fields` to one entry per slot, and fills the slots that come from the payload.
     #[inline]
     pub fn payload<'a>(&self, record: &RawRecord<'a>, fields: &mut Vec<DecodedField<'a>>) -> Result<(), DeadReason> {
+        self.parse_payload(record, fields)?;
+        if let Some(unchanged) = &self.unchanged
+            && let Some(entries) = record.headers.last(RecordHeaders::CARRIED)
+        {
+            unchanged.fields.apply(entries, &unchanged.finder.unavailable_slots(record), fields);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn parse_payload<'a>(&self, record: &RawRecord<'a>, fields: &mut Vec<DecodedField<'a>>) -> Result<(), DeadReason> {
         let payload = record.payload.unwrap_or_default();
         let Some(format) = &self.format else {
             if !self.payload.decode(payload, fields) {

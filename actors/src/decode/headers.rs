@@ -46,6 +46,9 @@ impl<'a> RecordHeaders<'a> {
     pub const ROW_KEY: &'static str = "featuregrid-key";
     /// In the log of a source with `row_key`, the encoded version that a record replaces.
     pub const REPLACES: &'static str = "featuregrid-replaces";
+    /// In a table log, marks a record that may have Debezium's placeholder for unchanged columns, and holds the previous
+    /// values of the affected fields.
+    pub const CARRIED: &'static str = "featuregrid-carried";
     /// In the log of a dated table, the name of the file of a row.
     pub const FILE: &'static str = "featuregrid-file";
     /// In the log of a dated table, the timestamp (in microseconds) of a row that its file no longer contains. The
@@ -76,6 +79,7 @@ impl<'a> RecordHeaders<'a> {
             Self::FIRST_TIMESTAMP,
             Self::ROW_KEY,
             Self::REPLACES,
+            Self::CARRIED,
             Self::FILE,
             Self::WITHDRAWS,
             Self::STAGE,

@@ -32,7 +32,7 @@ pub(super) use self::erasure::ErasureFilter;
 pub(crate) use self::lookup::LookupArguments;
 pub(super) use self::row_key::RowKeyProjector;
 use self::table::CompiledRow;
-pub(super) use self::table::{RowChange, UNAVAILABLE};
+pub(super) use self::table::RowChange;
 use super::fault::{FaultKind, FieldFaults};
 use super::field::DecodedField;
 use super::typed::{RecordCells, RequiredCells};

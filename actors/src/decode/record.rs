@@ -38,6 +38,15 @@ impl RawRecord<'_> {
         TableRecord { key: self.key.map(<[u8]>::to_vec), payload: self.payload.map(<[u8]>::to_vec), headers }
     }
 
+    /// A copy with all that the row's values depend on, from which the row is later retracted.
+    pub(crate) fn stored_version(&self) -> TableRecord {
+        let mut record = self.without_loader_headers();
+        if let Some(entries) = self.headers.last(RecordHeaders::CARRIED) {
+            record.add_header(RecordHeaders::CARRIED, entries);
+        }
+        record
+    }
+
     #[inline]
     pub(super) fn parsed<'f>(&self, event_time: Option<Timestamp>, fields: &'f [DecodedField<'f>]) -> ParsedRecord<'f> {
         ParsedRecord { offset: self.offset, log_timestamp: self.log_timestamp, admit: self.admit, event_time, fields }

@@ -21,6 +21,8 @@
 //! wall clock, other partitions and definitions play no part, so every replay gives the same result.
 
 mod backfill;
+mod carrying;
+mod file_rows;
 mod chunk_builder;
 mod draft;
 mod erasure;
@@ -43,11 +45,13 @@ use featuregrid_protocol::plan::{FieldSlot, Plan, SourcePlan};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
+pub(crate) use self::carrying::RowValues;
 use self::chunk_builder::ChunkBuilder;
 pub(crate) use self::draft::DraftTimes;
 pub use self::erasure::ErasureMatcher;
 use self::erasure_state::DecoderErasures;
 use self::events::EventClassifier;
+pub use self::file_rows::FileRowValues;
 use self::kind_state::KindState;
 use self::row_key::ChangeClassifier;
 pub use self::row_key::ChangedRow;
@@ -337,7 +341,8 @@ impl RecordDecoder {
     }
 
     /// The canonical key of the last record of a table. A rejected record may have one too.
-    pub(crate) fn last_row_key(&self) -> Option<&[u8]> {
+    #[must_use]
+    pub fn last_row_key(&self) -> Option<&[u8]> {
         match &self.kind {
             KindState::Table => {
                 // A table has one projector, whose key buffer is empty if the record had no usable key.

@@ -60,7 +60,7 @@ pub struct TableSection {
     pub end: Offset,
 }
 
-/// Asks for the rows with these hashes in a row view, the hidden table of a source with `row_key`. The rows' ranges
+/// Asks for the rows with these hashes in a table, or in the row view of a source with `row_key`. The rows' ranges
 /// must have reached `end` in the table log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordQuery {
@@ -69,11 +69,11 @@ pub struct RecordQuery {
     pub hashes: Vec<KeyHash>,
 }
 
-/// A current row of a source with `row_key`.
+/// A current row of a table, or of a source with `row_key`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRow {
     pub key: Vec<u8>,
-    /// See [`featuregrid_protocol::table_log::RecordVersion`].
+    /// A table's packed results, or else a [`featuregrid_protocol::table_log::RecordVersion`].
     pub version: Vec<u8>,
 }
 

@@ -30,12 +30,12 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::ByteReader;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
-use super::spool::{KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
+use super::spool::{CarriedValues, KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
 use super::ties::TieBreaker;
 use super::topic_changes::OrphanRule;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader};
-use crate::decode::RecordHeaders;
+use crate::decode::{RecordHeaders, checksum};
 use crate::shard::StoredKey;
 
 /// The sort keys that order the changes. Deletions of missing rows come last, so that they can be left out.
@@ -96,6 +96,20 @@ struct KeyRecords {
     rejected: Option<SpooledRecord>,
     /// By partition, the time of the last version that was copied.
     version_times: BTreeMap<u32, Timestamp>,
+}
+
+impl KeyRecords {
+    /// Treats the record of the stored row as usable, even if the topic no longer has the version whose values were
+    /// carried into it.
+    fn accept_loaded(&mut self, stored_checksum: u64) {
+        let is_loaded = |row: &SpooledRecord| {
+            row.carried == CarriedValues::Lacking && checksum(&(&row.record).into()) == stored_checksum
+        };
+        self.usable.extend(self.rejected.take_if(|row| is_loaded(row)));
+        for row in self.usable.iter_mut().filter(|row| is_loaded(row)) {
+            row.effect = RowEffect::Put { checksum: stored_checksum, values: 0 };
+        }
+    }
 }
 
 /// Walks through source and table in order of key hashes.
@@ -230,16 +244,16 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
     }
 
     /// Compares a key with its stored row, after the key's last source record.
-    fn end(
-        &mut self,
-        key: &[u8],
-        KeyRecords { mut usable, rejected, mut version_times }: KeyRecords,
-    ) -> Result<(), LoadError> {
+    fn end(&mut self, key: &[u8], mut records: KeyRecords) -> Result<(), LoadError> {
         if key.is_empty() {
             return Ok(());
         }
 
         let stored_checksum = self.advance_to(Some(key))?;
+        if let Some(checksum) = stored_checksum {
+            records.accept_loaded(checksum);
+        }
+        let KeyRecords { mut usable, rejected, mut version_times } = records;
         let has_rejection = rejected.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);
         self.found.report.loaded += u64::from(!has_rejection);
         // After the comparison, the loader resumes reading the topic at its saved position. `FOLLOWED_NEXT` marks a
@@ -261,6 +275,10 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
                 self.handle_orphan(newest)?;
             }
             Some(newest) if newest.effect == RowEffect::Void => self.reject(&newest.record)?,
+            // The checksum does not cover carried values, which the stored row may lack.
+            Some(newest) if newest.carried == CarriedValues::Complete && newest.effect != RowEffect::Delete => {
+                self.put(newest, stored_checksum.is_none())?;
+            }
             // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
             Some(newest) if newest.effect.checksum() == stored_checksum => {}
             Some(newest) if newest.effect == RowEffect::Delete => self.delete(&newest.record)?,

@@ -153,12 +153,17 @@ impl TableLoader {
 
     /// Returns a test for the keys that were erased at the very end of the table log. A replica may have reached that
     /// end and still have their rows.
-    pub(super) fn just_erased(&self) -> impl Fn(&[u8]) -> bool {
+    pub(super) fn just_erased(&self) -> impl Fn(&[u8]) -> bool + use<> {
         let partition = PartitionId::of_table(self.source);
         // An erasure before the end of the log has been applied by every replica at that end, so test only later ones.
         let last_applied = self.plan.erasures.all().iter().rfind(|erasure| erasure.at.get(partition) < self.head.end);
         let since = last_applied.map_or(ControlIndex(0), |erasure| erasure.index);
-        let table = self.plan.tables().find(|table| table.source == self.source);
-        move |key: &[u8]| table.is_some_and(|table| self.plan.erasure_rules().erases_entity(table, key, since))
+        let plan = Arc::clone(&self.plan);
+        let source = self.source;
+        let is_pending = plan.erasures.last_index() > since;
+        move |key: &[u8]| {
+            is_pending
+                && plan.table_of(source).is_some_and(|table| plan.erasure_rules().erases_entity(table, key, since))
+        }
     }
 }

@@ -127,7 +127,7 @@ pub trait LoaderPorts {
     /// up to `end`.
     fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError>;
 
-    /// For a source with `row_key`, the rows with these hashes, from replicas that have reached `end`.
+    /// The current rows with these hashes, from replicas that have reached `end`.
     fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError>;
 
     /// Calls `take` with the records of the table log that were accepted when they were written, and are not erased.

@@ -4,7 +4,7 @@
 //! loader sorts the records of both by key. A *dead letter* is a record that cannot be used.
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::table_log::TableRecord;
+use featuregrid_protocol::table_log::{LoadReport, TableRecord};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -35,9 +35,26 @@ impl RowEffect {
         if let Self::Put { checksum, .. } = self { Some(checksum) } else { None }
     }
 
+    pub(super) fn count_in(self, report: &mut LoadReport) {
+        match self {
+            Self::Put { .. } => report.changed += 1,
+            Self::Delete => report.deleted += 1,
+            Self::Nothing | Self::Void => report.rejected += 1,
+        }
+    }
+
     pub(super) fn values(self) -> Option<u64> {
         if let Self::Put { values, .. } = self { Some(values) } else { None }
     }
+}
+
+/// Whether a record takes values from the previous version of its row, because Debezium has left them out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CarriedValues {
+    NotNeeded,
+    /// Some values are not carried yet, or were not found.
+    Lacking,
+    Complete,
 }
 
 #[derive(Clone, Debug)]
@@ -45,6 +62,7 @@ pub(super) struct SpooledRecord {
     /// Canonical key bytes. Only those of a dead letter may be empty.
     pub(super) key: Vec<u8>,
     pub(super) effect: RowEffect,
+    pub(super) carried: CarriedValues,
     /// Where the record comes from: a partition number, a file index, `OF_LOG` or `FOLLOWED_NEXT`.
     pub(super) origin: u32,
     /// When the row comes into force, in a table with a time column; or the record's timestamp in a topic. Otherwise
@@ -96,6 +114,7 @@ impl SpooledRecord {
         let mut out = Vec::with_capacity(self.key.len() + self.record.bytes() + OVERHEAD_BYTES);
         put(&mut out, self.key.len() as u128);
         out.extend_from_slice(&self.key);
+        out.push(self.carried as u8);
         match self.effect {
             RowEffect::Nothing => out.push(0),
             RowEffect::Delete => out.push(1),
@@ -115,6 +134,11 @@ impl SpooledRecord {
     fn from_bytes(bytes: &[u8]) -> Result<Self, CorruptState> {
         let input = &mut ByteReader(bytes);
         let key = take_key(input)?.to_vec();
+        let carried = match input.array()? {
+            [0] => CarriedValues::NotNeeded,
+            [1] => CarriedValues::Lacking,
+            _ => CarriedValues::Complete,
+        };
         let effect = match input.array()? {
             [0] => RowEffect::Nothing,
             [1] => RowEffect::Delete,
@@ -126,6 +150,7 @@ impl SpooledRecord {
         };
         Ok(Self {
             key,
+            carried,
             effect,
             origin: input.small()?,
             time: Timestamp(input.word()?),

@@ -1,5 +1,6 @@
 //! Loads files into a real shard, and compares its answers with what the files say.
 
+mod carried_values;
 mod changing_rows;
 mod erasure;
 mod rig;

@@ -19,7 +19,6 @@ use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
-use super::spool::RowEffect;
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
 use super::version_clock::VersionClock;
@@ -144,7 +143,6 @@ impl TableLoader {
         let source = self.source;
         // The decoder is created lazily, because most loads find no record.
         let mut decoder = None;
-        let mut report = LoadReport { time: now, ..LoadReport::default() };
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
 
@@ -163,12 +161,7 @@ impl TableLoader {
             }
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
             if let Some(row) = decoder.decode(ports, partition, record, since)? {
-                match row.effect {
-                    RowEffect::Put { .. } => report.changed += 1,
-                    RowEffect::Delete => report.deleted += 1,
-                    RowEffect::Nothing | RowEffect::Void => report.rejected += 1,
-                }
-                writer.push(row.record)?;
+                writer.push_followed(row)?;
             }
 
             // Update the position after every record, because the writer may store it with a segment at any push.
@@ -195,6 +188,7 @@ impl TableLoader {
         }
 
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
+        let mut report = LoadReport { time: now, ..writer.count_followed()? };
         report.loaded = report.changed + report.deleted;
         if report.loaded + report.rejected > 0 {
             let ledger = &writer.cursor.ledger;

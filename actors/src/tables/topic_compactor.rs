@@ -1,7 +1,7 @@
 //! Finds the records of a table's topic that the embedded log no longer needs, as Kafka's log compaction does.
 //!
 //! A record is obsolete if a later one in its partition has the same record key, and replaces the same row in every
-//! table of the topic.
+//! table of the topic. A record that takes values from its previous version replaces nothing.
 //!
 //! A tombstone is obsolete only if no other record of its row is left. So one compaction removes the deleted versions,
 //! and the next removes the tombstone. Obsolete records can thus be removed in any order without reviving a row.
@@ -22,7 +22,7 @@ use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::spool::RowEffect;
+use super::spool::{CarriedValues, RowEffect};
 use super::trial::VersionDecoder;
 use crate::decode::RawRecord;
 use crate::schemas::NeededSchema;
@@ -38,6 +38,8 @@ pub struct TopicCompactor {
     cutoff: Timestamp,
     /// The last old record for each combination of partition, record key and row keys.
     newest: BTreeMap<KeyDigest, Offset>,
+    /// For the same combinations, the later old records that take values from their previous versions.
+    dependent: BTreeMap<KeyDigest, Vec<Offset>>,
     /// Whether a record key or a row key occurs in more than one record.
     is_repeated: BTreeMap<KeyDigest, bool>,
     tombstones: Vec<OldTombstone>,
@@ -61,6 +63,7 @@ impl TopicCompactor {
             loaded,
             cutoff,
             newest: BTreeMap::new(),
+            dependent: BTreeMap::new(),
             is_repeated: BTreeMap::new(),
             tombstones: Vec::new(),
             obsolete: BTreeMap::new(),
@@ -81,21 +84,32 @@ impl TopicCompactor {
         // The record key, followed by the row key in each table.
         let mut keys = Vec::from_iter(record.key.map(digest));
         let mut effects = Vec::new();
+        let mut is_dependent = false;
         for (number, table) in self.tables.iter_mut().enumerate() {
             let row = table.decode_local(record, &mut get_schema)?;
             keys.push(digest((number, row.key)));
             effects.push(row.effect);
+            is_dependent |= row.carried == CarriedValues::Lacking;
         }
         for key in &keys {
             self.is_repeated.entry(*key).and_modify(|is_repeated| *is_repeated = true).or_insert(false);
         }
 
         let is_old = record.offset < self.loaded.get(partition) && record.log_timestamp < self.cutoff;
+        let combination = digest((partition.0, &keys));
+        if is_old && is_dependent {
+            self.dependent.entry(combination).or_default().push(record.offset);
+            return Ok(());
+        }
         // `Nothing` means that a table rejects the record, which leaves the last good row in force.
         if !is_old || effects.contains(&RowEffect::Nothing) {
             return Ok(());
         }
-        if let Some(replaced) = self.newest.insert(digest((partition.0, &keys)), record.offset) {
+
+        if let Some(replaced) = self.dependent.remove(&combination) {
+            self.obsolete.entry(partition).or_default().extend(replaced);
+        }
+        if let Some(replaced) = self.newest.insert(combination, record.offset) {
             self.obsolete.entry(partition).or_default().push(replaced);
         } else if record.payload.is_none() {
             // Only a tombstone that replaces nothing can be the sole record of its row. `finish` checks whether it is.

@@ -9,9 +9,10 @@ use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition, TimeRange, TopicLedger};
 use featuregrid_protocol::time::Timestamp;
 
+use super::carry_forward::{TopicPartitions, carry_forward};
 use super::compare::{ComparisonRules, CopiedVersions};
 use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
-use super::spool::{RowEffect, SpooledRecord};
+use super::spool::{CarriedValues, RowEffect, SpooledRecord};
 use super::topic::{TopicCursor, warnings};
 use super::topic_changes::{self, OrphanRule};
 use super::topic_decoder::TopicDecoder;
@@ -28,6 +29,8 @@ struct TopicReading {
     earliest: TopicOffsets,
     end: TopicCursor,
     records: u64,
+    /// Whether a record takes values from the previous version of its row.
+    lacks_values: bool,
     /// The timestamp of the first record of each partition.
     first_times: BTreeMap<u32, Timestamp>,
     decoder: TopicDecoder,
@@ -37,6 +40,14 @@ impl TopicReading {
     /// Whether neither compaction nor retention has removed a record. A transaction marker counts as a removed one.
     fn has_every_offset(&self) -> bool {
         self.records == self.end.next.values().sum::<u64>()
+    }
+
+    fn partitions(&self) -> TopicPartitions {
+        match self.topic.ends.len() {
+            1 => TopicPartitions::One,
+            _ if self.has_every_offset() => TopicPartitions::Whole,
+            _ => TopicPartitions::WithGaps,
+        }
     }
 
     fn has_lost_records(&self) -> bool {
@@ -60,7 +71,12 @@ impl TableLoader {
         resume_from: Option<&TopicCursor>,
     ) -> Result<(), LoadError> {
         let mut rows = ports.sort()?;
-        let reading = self.read_whole_topic(ports, resume_from, &mut rows)?;
+        let mut reading = self.read_whole_topic(ports, resume_from, &mut rows)?;
+        if reading.lacks_values {
+            let partitions = reading.partitions();
+            rows = carry_forward(ports, &mut reading.decoder.versions, rows, partitions)?;
+        }
+
         let rules = self.comparison_rules(&reading, mode);
         let mut comparison = self.compare(ports, rows, None, rules)?;
         if let Some(why) = self.rejected_rows_problem(&comparison.report) {
@@ -131,6 +147,7 @@ impl TableLoader {
         let mut next = earliest.clone();
         let mut last = TopicFingerprints::new();
         let mut records = 0;
+        let mut lacks_values = false;
         let mut first_times = BTreeMap::new();
         // Each pass continues where the previous one ended.
         for _ in 0..READINGS_MAX {
@@ -150,7 +167,8 @@ impl TableLoader {
                 let precedes =
                     |offsets: &TopicOffsets| offsets.get(&partition).is_some_and(|next| record.offset < *next);
                 let will_be_followed = resume_from.is_some_and(|cursor| !precedes(&cursor.next));
-                if will_be_followed && row.effect == RowEffect::Nothing {
+                lacks_values |= row.carried == CarriedValues::Lacking;
+                if will_be_followed && row.effect == RowEffect::Nothing && row.carried == CarriedValues::NotNeeded {
                     // Following this rejected record will not change its row, so the key must still be compared.
                     return Ok(());
                 }
@@ -162,7 +180,15 @@ impl TableLoader {
             })?;
             next = ends;
         }
-        Ok(TopicReading { topic, earliest, end: TopicCursor { next, last, at_end }, records, first_times, decoder })
+        Ok(TopicReading {
+            topic,
+            earliest,
+            end: TopicCursor { next, last, at_end },
+            records,
+            lacks_values,
+            first_times,
+            decoder,
+        })
     }
 
     fn comparison_rules(&self, reading: &TopicReading, mode: LoadMode) -> ComparisonRules {

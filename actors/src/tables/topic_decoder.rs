@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{RowEffect, SpooledRecord, deletion};
+use super::spool::{CarriedValues, RowEffect, SpooledRecord, deletion};
 use super::trial::{VersionDecoder, skips_erased};
 use crate::decode::{RawRecord, RecordHeaders};
 
@@ -44,7 +44,7 @@ impl TopicDecoder {
             return Ok(key.map(|key| deleted_row(key.to_vec(), since)));
         }
 
-        let mut copy = record.without_loader_headers();
+        let mut copy = self.versions.content_of(record);
         if let Some(time) = since {
             copy.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
         }
@@ -82,5 +82,13 @@ fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
     if let Some(time) = since {
         record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
     }
-    SpooledRecord { key, effect: RowEffect::Delete, origin: 0, time: Timestamp::MIN, was_read: false, record }
+    SpooledRecord {
+        key,
+        effect: RowEffect::Delete,
+        carried: CarriedValues::NotNeeded,
+        origin: 0,
+        time: Timestamp::MIN,
+        was_read: false,
+        record,
+    }
 }

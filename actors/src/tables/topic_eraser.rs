@@ -271,7 +271,7 @@ fn decoder(plan: Arc<Plan>, partition: PartitionId) -> RecordDecoder {
 
 /// Decodes a record as the loader would, and returns its outcome.
 fn classify(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<RecordOutcome> {
-    let content = record.without_loader_headers();
+    let content = record.unwrap_tombstone(decoder.source_plan()).without_loader_headers();
     decoder.record(&RawRecord { offset: decoder.position().next, ..record.with_content(&content) })
 }
 

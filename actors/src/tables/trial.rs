@@ -22,9 +22,9 @@ use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{RowEffect, SpooledRecord};
+use super::spool::{CarriedValues, RowEffect, SpooledRecord};
 use super::table_of;
-use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome, checksum};
+use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome, RowValues, checksum};
 use crate::schemas::NeededSchema;
 
 pub(super) struct VersionDecoder {
@@ -78,7 +78,15 @@ impl VersionDecoder {
             }
             _ => Timestamp::MIN,
         };
-        SpooledRecord { key: self.last_key(), effect, origin, time, was_read: false, record }
+        SpooledRecord {
+            key: self.last_key(),
+            carried: CarriedValues::NotNeeded,
+            effect,
+            origin,
+            time,
+            was_read: false,
+            record,
+        }
     }
 
     /// The effect of the record that was decoded last.
@@ -108,15 +116,70 @@ impl VersionDecoder {
         self.decoder.schemas().load(&raw, get)
     }
 
+    /// What a loader copies from a record of a topic.
+    pub(super) fn content_of(&self, record: &RawRecord<'_>) -> TableRecord {
+        let record = record.unwrap_tombstone(self.decoder.source_plan());
+        let mut content = record.without_loader_headers();
+        if self.decoder.needs_carried_header(&record) {
+            content.add_header(RecordHeaders::CARRIED, "");
+        }
+        content
+    }
+
+    /// Decodes the result of [`Self::content_of`]. If the row lacks values of its previous version, only its key is
+    /// final, and [`Self::carry`] decides its effect.
+    fn decode_provisionally(&mut self, record: TableRecord) -> SpooledRecord {
+        let had_problem = self.first_problem.is_some();
+        let mut row = self.decode(record, 0);
+
+        let raw = RawRecord::from(&row.record);
+        let has_row = !row.key.is_empty() && row.effect != RowEffect::Delete;
+        if has_row && raw.headers.last(RecordHeaders::CARRIED).is_some() && self.decoder.needs_previous_values(&raw) {
+            row.carried = CarriedValues::Lacking;
+            self.first_problem.take_if(|_| !had_problem);
+        }
+        row
+    }
+
+    /// Gives a record the values that it lacks, and decodes it again.
+    pub(super) fn carry(
+        &mut self,
+        ports: &impl LoaderPorts,
+        mut record: TableRecord,
+        previous: Option<&RowValues>,
+    ) -> Result<SpooledRecord, LoadError> {
+        self.now = ports.now();
+        self.load_schemas(ports, &record)?;
+        let is_complete = self.decoder.carry(&mut record, previous);
+        let carried = if is_complete { CarriedValues::Complete } else { CarriedValues::Lacking };
+        let row = self.decode(RawRecord::from(&record).stored_version(), 0);
+        Ok(SpooledRecord { carried, record, ..row })
+    }
+
+    /// The values that an accepted version passes on.
+    pub(super) fn values_of(
+        &mut self,
+        ports: &impl LoaderPorts,
+        record: &TableRecord,
+    ) -> Result<Option<RowValues>, LoadError> {
+        self.load_schemas(ports, record)?;
+        let raw = RawRecord::from(record);
+        // A version from a lower format level has no header, and must not pass its placeholders on as values.
+        let has_header = raw.headers.last(RecordHeaders::CARRIED).is_some();
+        let content = if has_header { raw.stored_version() } else { self.content_of(&raw) };
+        let row = self.unquoted(|this| this.decode(content, 0));
+        Ok(self.decoder.last_row_values(&(&row.record).into()).filter(|_| row.effect != RowEffect::Nothing))
+    }
+
     /// Decodes a record of the embedded log as a loader would.
     pub(super) fn decode_local<E>(
         &mut self,
         record: &RawRecord<'_>,
         get_schema: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<SpooledRecord, E> {
-        let content = record.without_loader_headers();
+        let content = self.content_of(record);
         self.load_schemas_with(&content, get_schema)?;
-        Ok(self.decode(content, 0))
+        Ok(self.decode_provisionally(content))
     }
 
     /// See [`crate::decode::ErasureMatcher::erasure_of`].
@@ -140,7 +203,7 @@ impl VersionDecoder {
         record: TableRecord,
     ) -> Result<SpooledRecord, LoadError> {
         self.now = ports.now();
-        let mut row = self.decode(record, 0);
+        let mut row = self.decode_provisionally(record);
         if row.key.is_empty() {
             row.key = self.key_without_payload(ports, &row.record)?;
         }

@@ -13,12 +13,13 @@
 
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::table_log::{FirstLoad, LoaderCursor, SegmentHead, TableRecord, TableSegment};
+use featuregrid_protocol::table_log::{FirstLoad, LoadReport, LoaderCursor, SegmentHead, TableRecord, TableSegment};
 use featuregrid_protocol::time::Span;
 
 use super::TableLoader;
-use super::linker::RowLinker;
+use super::linker::{RowLinker, UnlinkedRecord};
 use super::ports::{LoadError, LoaderPorts};
+use super::spool::SpooledRecord;
 use crate::decode::RecordHeaders;
 
 pub(super) struct SegmentWriter<'a, P> {
@@ -35,10 +36,10 @@ pub(super) struct SegmentWriter<'a, P> {
     records: Vec<TableRecord>,
     /// The size of `records` and `unlinked` together.
     bytes: usize,
-    /// Adds the replaced version to each record. `None` unless records can replace rows of a source with `row_key`.
+    /// Finds the version that each record replaces. `None` if no record can need that.
     pub(super) linker: Option<RowLinker>,
     /// The records after `records` that have not been linked yet.
-    unlinked: Vec<TableRecord>,
+    unlinked: Vec<UnlinkedRecord>,
 }
 
 impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
@@ -50,7 +51,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             cursor: loader.head.cursor.clone(),
             stage: loader.staging.filter(|_| supports_stage_header).map(|staging| staging.index.0.to_string()),
             may_end_first_load: loader.staging.is_none_or(|staging| !staging.is_served),
-            linker: loader.source_plan().row_key().map(|_| RowLinker::new(loader.head.end)),
+            linker: loader.source_plan().has_row_topic().then(|| RowLinker::new(loader)),
             unlinked: Vec::new(),
             head: &mut loader.head,
             records: Vec::new(),
@@ -60,9 +61,24 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
 
     /// Adds a record. Advance `cursor` past the record only after this call, which may first write a full segment
     /// together with the cursor.
-    pub(super) fn push(&mut self, mut record: TableRecord) -> Result<(), LoadError> {
+    pub(super) fn push(&mut self, record: TableRecord) -> Result<(), LoadError> {
+        self.push_unlinked(UnlinkedRecord::Final(record))
+    }
+
+    /// Like [`Self::push`], for the next record of a topic, which may lack values of its row's previous version.
+    pub(super) fn push_followed(&mut self, row: SpooledRecord) -> Result<(), LoadError> {
+        self.push_unlinked(UnlinkedRecord::Followed(row))
+    }
+
+    /// Counts the followed records by their effects, which are final only after linking.
+    pub(super) fn count_followed(&mut self) -> Result<LoadReport, LoadError> {
+        self.link()?;
+        Ok(self.linker.as_ref().map(|linker| linker.report).unwrap_or_default())
+    }
+
+    fn push_unlinked(&mut self, mut record: UnlinkedRecord) -> Result<(), LoadError> {
         if let Some(stage) = &self.stage {
-            record.add_header(RecordHeaders::STAGE, stage.as_str());
+            record.record_mut().add_header(RecordHeaders::STAGE, stage.as_str());
         }
 
         let is_full = |this: &Self| this.bytes + record.bytes() > SEGMENT_BYTES;
@@ -80,12 +96,13 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
     }
 
     fn link(&mut self) -> Result<(), LoadError> {
-        let mut records = std::mem::take(&mut self.unlinked);
-        if let Some(linker) = &mut self.linker {
-            self.bytes -= records.iter().map(TableRecord::bytes).sum::<usize>();
-            records = linker.link(self.ports, records)?;
-            self.bytes += records.iter().map(TableRecord::bytes).sum::<usize>();
-        }
+        let unlinked = std::mem::take(&mut self.unlinked);
+        self.bytes -= unlinked.iter().map(UnlinkedRecord::bytes).sum::<usize>();
+        let records = match &mut self.linker {
+            Some(linker) => linker.link(self.ports, unlinked)?,
+            None => unlinked.into_iter().map(UnlinkedRecord::into_record).collect(),
+        };
+        self.bytes += records.iter().map(TableRecord::bytes).sum::<usize>();
         self.records.extend(records);
         Ok(())
     }

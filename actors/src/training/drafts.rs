@@ -17,7 +17,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::history::EventOrder;
 use crate::decode::RoundingTally;
-use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+use crate::decode::{DraftTimes, FileRowValues, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
 /// What the input tells about a record, apart from its content.
 #[derive(Clone, Copy, Debug)]
@@ -142,8 +142,9 @@ struct DraftDecoders {
 impl DraftDecoders {
     #[inline]
     fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
-        // Derived sources and sources with `row_key` get no drafts: lookups and replaced rows must be found in order.
-        if self.plan.source(partition.source())?.has_enriched_records() {
+        // Lookups, replaced rows and carried values must be found in order, so their sources get no drafts.
+        let source = self.plan.source(partition.source())?;
+        if source.has_enriched_records() || FileRowValues::applies_to(source) {
             return None;
         }
         let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));

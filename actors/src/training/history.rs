@@ -47,7 +47,7 @@ use super::filter::KeyFilter;
 use super::queries::{QueryScope, TrainingMode};
 use super::rows::{DuplicateRule, RowBuckets, RowOrigin};
 use super::timeline::EventTimeline;
-use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
+use crate::decode::{DraftTimes, FileRowValues, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
 use crate::tables::CurrentRows;
 
 /// An error in reading the history or evaluating its queries. A `partition` is a `SourceList::partition_name`.
@@ -321,6 +321,8 @@ pub struct TrainingHistory {
     rounding: BTreeMap<SourceId, RoundingTally>,
     /// For sources with `row_key`, the current version of each row, if the input does not tell what a change replaces.
     current_rows: BTreeMap<SourceId, CurrentRows>,
+    /// For changes of rows from files, the values that the next change of each row may leave out.
+    row_values: BTreeMap<SourceId, FileRowValues>,
     /// The number of erased records of each source.
     erased: BTreeMap<SourceId, u64>,
 }
@@ -339,6 +341,7 @@ impl TrainingHistory {
             retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
             rounding: BTreeMap::new(),
             current_rows: BTreeMap::new(),
+            row_values: BTreeMap::new(),
             erased: BTreeMap::new(),
         }
     }
@@ -439,8 +442,8 @@ impl TrainingHistory {
         });
 
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
-        self.add_record(partition, record.offset, applied_at, is_repeated, |decoder, inspect| {
-            decoder.record_and_inspect(&record, inspect)
+        self.add_record(partition, record.offset, applied_at, is_repeated, |rows, decoder, inspect| {
+            rows.record(decoder, &record, inspect)
         })
     }
 
@@ -456,12 +459,8 @@ impl TrainingHistory {
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
         let is_repeated = false;
-        self.add_record(partition, event.offset, applied_at, is_repeated, |decoder, inspect| {
-            let outcome = decoder.event(&event)?;
-            if outcome.is_accepted() {
-                inspect(&event);
-            }
-            Some(outcome)
+        self.add_record(partition, event.offset, applied_at, is_repeated, |rows, decoder, inspect| {
+            rows.event(decoder, &event, inspect)
         })
     }
 
@@ -473,7 +472,7 @@ impl TrainingHistory {
 
     /// Checks, decodes and accounts for one record, whether raw or already parsed.
     ///
-    /// `decode` must pass the record to the decoder, and call its second argument with each accepted event. `decode`
+    /// `decode` must pass the record to the decoder, and call its last argument with each accepted event. `decode`
     /// returns `None` if the offset is out of order.
     fn add_record(
         &mut self,
@@ -481,7 +480,11 @@ impl TrainingHistory {
         offset: Offset,
         applied_at: Option<Timestamp>,
         is_repeated: bool,
-        decode: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> Option<RecordOutcome>,
+        decode: impl FnOnce(
+            &mut FileRowValues,
+            &mut RecordDecoder,
+            &mut dyn FnMut(&ParsedRecord<'_>),
+        ) -> Option<RecordOutcome>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.register_partition(id)?;
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
@@ -491,7 +494,7 @@ impl TrainingHistory {
 
         // A record may contain several events, so track the oldest and the newest event time.
         let mut times: Option<DraftTimes> = None;
-        let outcome = decode(&mut partition.decoder, &mut |event| {
+        let outcome = decode(self.row_values.entry(id.source()).or_default(), &mut partition.decoder, &mut |event| {
             let Some(time) = event.event_time else { return };
             let seen = times.get_or_insert(DraftTimes { oldest: time, newest: time });
             *seen = DraftTimes { oldest: seen.oldest.min(time), newest: seen.newest.max(time) };

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{ChangedRow, RawRecord, RecordDecoder};
+use featuregrid_actors::decode::{ChangedRow, FileRowValues, RawRecord, RecordDecoder};
 use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
 use featuregrid_actors::tables::CurrentRows;
@@ -59,6 +59,7 @@ impl<'c> ReplayedRecord<'c> {
         decoder: &mut RecordDecoder,
         written: &'c CaseRecord,
         raw: RawRecord<'c>,
+        rows: &mut FileRowValues,
         lookups: Option<Vec<u8>>,
     ) -> Self {
         let partition = decoder.partition();
@@ -75,7 +76,9 @@ impl<'c> ReplayedRecord<'c> {
         };
 
         record.prepare(decoder);
-        let Some(outcome) = decoder.record(&record.raw) else { unreachable!("the record has the next offset") };
+        let Some(outcome) = rows.record(decoder, &record.raw, |_| {}) else {
+            unreachable!("the record has the next offset")
+        };
         Self {
             problem: decoder.explainer().explain(&record.raw, outcome).map(|quotation| quotation.reveal()),
             outcome: outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED }),
@@ -118,6 +121,7 @@ pub(crate) struct EvaluatedView {
 impl<'c> CaseReplay<'c> {
     pub(crate) fn new(plan: &'c Arc<Plan>, written: &'c [CaseRecord]) -> Result<Self, CaseMistake> {
         let mut decoders: BTreeMap<PartitionId, RecordDecoder> = BTreeMap::new();
+        let mut rows = BTreeMap::new();
         let mut records = Vec::new();
         for record in written {
             let next_offset = |partition| decoders.get(&partition).map_or(0, |decoder| decoder.position().next);
@@ -127,7 +131,7 @@ impl<'c> CaseReplay<'c> {
                 .map_err(|error| CaseMistake::new(record.at, error))?;
             let new_decoder = || RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
             let decoder = decoders.entry(partition).or_insert_with(new_decoder);
-            records.push(ReplayedRecord::decode(decoder, record, raw, None));
+            records.push(ReplayedRecord::decode(decoder, record, raw, rows.entry(record.source).or_default(), None));
         }
 
         let mut replay = Self { plan, records, derived: Vec::new() };

@@ -96,8 +96,10 @@ fn record(source: &InferredSource, row: usize) -> String {
     };
 
     // A change is written as an insert.
-    let creation =
-        source.kind.op().map(|op| NestedValue { path: op.path.iter().map(String::as_str).collect(), text: scalar(op.upserts[0]) });
+    let creation = source
+        .kind
+        .op()
+        .map(|op| NestedValue { path: op.path.iter().map(String::as_str).collect(), text: scalar(op.upserts[0]) });
     let mut values: Vec<_> =
         columns.into_iter().filter_map(|column| value(source, column, row)).chain(creation).collect();
     values.sort_by(|one, other| one.path.cmp(&other.path));

@@ -201,7 +201,8 @@ impl InferredSource {
             let is_key = keys.contains(&at);
             let is_row_key = row_key.contains(&at);
             // For events, `take_time` has already removed the time column.
-            let is_time = self.kind.has_changes() && self.kind.time().is_some_and(|time| time.column.sampled.path == *path);
+            let is_time =
+                self.kind.has_changes() && self.kind.time().is_some_and(|time| time.column.sampled.path == *path);
             // The payload's copies of the row key get no field.
             let is_plain_field = *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name);
             if is_key || is_row_key || is_plain_field {

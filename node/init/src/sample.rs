@@ -61,7 +61,7 @@ impl Default for EventSample {
             partitions: Vec::new(),
             is_log: false,
             has_records: false,
- tombstones: 0,
+            tombstones: 0,
             format: "json".to_owned(),
             warnings: Vec::new(),
             questions: Vec::new(),

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{FieldKind, ZoneName};
+use super::{FieldKind, ListType, ResultType, ZoneName};
+use crate::expression::ValueType;
 use crate::number;
 use crate::path::PathStep;
 use crate::time::epoch::TimeUnit;
@@ -66,6 +67,37 @@ impl FieldPlan {
             (RecordPart::Payload, path) => format!("path: {}", PathStep::join(path)),
             (_, path) => format!("{from}, path: {}", PathStep::join(path)),
         }
+    }
+
+    /// The type and the settings that decide the value of the field, without those that only refuse values. The text is
+    /// hashed into stored records.
+    #[must_use]
+    pub fn conversion(&self) -> String {
+        let (shape, item) = match self.kind.map(ResultType::from) {
+            None => return String::new(),
+            Some(ResultType::Vector(_)) => (" vector", ValueType::Float),
+            Some(ResultType::List(list)) => (" list", list.item),
+            Some(scalar) => ("", scalar.item()),
+        };
+        let item = match item {
+            ValueType::Bool => "bool",
+            ValueType::Int => "int",
+            ValueType::Decimal(scale) => &format!("number {scale}"),
+            ValueType::Float => "float",
+            ValueType::Timestamp => "timestamp",
+            ValueType::Text => "text",
+        };
+        // With `on_error: ignore`, a refused value is null, so the limits of the type decide too.
+        let limit = match (self.rules.on_error, self.kind) {
+            (ErrorPolicy::Reject, _) => String::new(),
+            (_, Some(FieldKind::Vector(length) | FieldKind::List(ListType { max: length, .. }))) => {
+                format!(" of {length}")
+            }
+            (_, Some(FieldKind::WideDecimal(_))) => " of 38".to_owned(),
+            _ => " or null".to_owned(),
+        };
+        let rules = FieldRules { on_error: FieldRules::of(self.rules.reading).on_error, ..self.rules.clone() };
+        format!("{shape} {item}{limit}{}", rules.settings())
     }
 
     /// Describes the field's location in a record, for messages: `after.total`, or `tenant` of the headers.

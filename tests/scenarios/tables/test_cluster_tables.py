@@ -138,6 +138,7 @@ def test_debezium_records_and_keys_in_avro(servers, shop):
         (change("u", "__debezium_unavailable_value"), "DE"),
         (change("u"), "NULL_VALUE"),
         (change("d"), "NOT_FOUND"),
+        (change("c", "__debezium_unavailable_value"), "NOT_FOUND"),
         (change("c", "FR"), "FR"),
         # Only this tombstone has the new schema of the key (traces T11 and T12).
         (change("d") | {"key": wider_key({"id": 1}), "value": None}, "NOT_FOUND"),

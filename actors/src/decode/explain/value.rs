@@ -16,9 +16,10 @@ use super::one_line;
 use crate::decode::encoding::{base64_uuid, bytes_of};
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::field::DecodedField;
-use crate::decode::project::UNAVAILABLE;
+use crate::decode::placeholder::UNAVAILABLE;
 
-const UNAVAILABLE_ADVICE: &str = "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL, and take a new snapshot";
+const UNAVAILABLE_ADVICE: &str =
+    "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL, and take a new snapshot";
 
 /// Quotes the faulty value and states what is wrong with it.
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {

@@ -17,11 +17,9 @@ use featuregrid_protocol::value::Value;
 use super::{CompiledKeyPart, Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds, list};
 use crate::decode::fault::{FaultKind, FieldFaults};
 use crate::decode::field::DecodedField;
+use crate::decode::placeholder::UNAVAILABLE;
 use crate::decode::typed::{RecordCells, RequiredCells};
 use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
-
-/// What Debezium sends instead of a large value that an update has not changed.
-pub(in crate::decode) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::decode) enum RowChange<'a> {
@@ -86,6 +84,18 @@ impl ViewProjector {
         let head = RowHead { hash, ts, place, present: 1, bad: 0, view: self.index, key_len: 0, number_len: 0 };
         rows.push(head, &self.key, &self.row);
         ProjectionOutcome::Row
+    }
+
+    /// The canonical key of a record, without projecting its row.
+    pub(in crate::decode) fn table_key(&mut self, event: &ProjectionInput<'_>) -> Option<Vec<u8>> {
+        self.encode_key(&mut RecordCells::new(&self.inputs, &mut FieldFaults::default()), event).ok()?;
+        Some(self.key.clone())
+    }
+
+    /// The packed values of the last accepted record of an undated table, or `None` if that was a deletion.
+    pub(in crate::decode) fn last_results(&self) -> Option<Vec<u8>> {
+        let (_checksum, words) = self.row.split_first()?;
+        Some(words.iter().flat_map(|word| word.to_le_bytes()).collect())
     }
 
     /// Writes the key to `self.key` and the packed values to `self.row`, which stays empty for a deletion. The error

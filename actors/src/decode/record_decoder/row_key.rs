@@ -33,7 +33,8 @@ use crate::decode::extract::FieldExtractor;
 use crate::decode::fault::FieldFaults;
 use crate::decode::field::DecodedField;
 use crate::decode::headers::RecordHeaders;
-use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector, UNAVAILABLE};
+use crate::decode::placeholder::UNAVAILABLE;
+use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector};
 use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 use crate::decode::record_reader::RecordReader;
 
@@ -51,7 +52,7 @@ pub struct ChangedRow {
 
 #[derive(Debug)]
 pub(super) struct RowKeyState {
-    projector: RowKeyProjector,
+    pub(super) projector: RowKeyProjector,
     /// The index of the row view, or `None` if this decoder produces no rows for it.
     pub(super) row_view: Option<u16>,
     /// The row that the last record has replaced or deleted.
@@ -275,7 +276,7 @@ impl ChangeClassifier<'_> {
         let ts = record.log_timestamp;
         let mut words = Vec::new();
         if !row.is_deleted {
-            let version = RecordVersion { load_time: Some(ts), record: record.without_loader_headers() };
+            let version = RecordVersion { load_time: Some(ts), record: record.stored_version() };
             words.extend(row_words(checksum(record), &version.encode()));
         }
 

@@ -95,6 +95,11 @@ impl SchemaLoader<'_> {
         if let Some(prepared) = &mut self.prepared {
             prepared.schemas().add(id, Arc::clone(&schema));
         }
+        if let Some(unchanged) = &mut self.reader.extractor.unchanged
+            && let Some(FormatDecoder::Binary(decoder)) = &mut unchanged.finder.format
+        {
+            decoder.load(id, Arc::clone(&schema));
+        }
         if let Some(FormatDecoder::Binary(decoder)) = &mut self.reader.extractor.format {
             decoder.load(id, schema);
         }
@@ -103,6 +108,9 @@ impl SchemaLoader<'_> {
     /// With `is_json`, reads the next payloads as JSON regardless of the source's format, which event files may need.
     /// Otherwise restores the source's format.
     pub fn set_json_payloads(&mut self, is_json: bool) {
+        if let Some(unchanged) = &mut self.reader.extractor.unchanged {
+            unchanged.finder.set_json_payloads(is_json);
+        }
         if is_json {
             // An extractor without a format decoder reads JSON.
             self.reader.extractor.format = None;

@@ -195,7 +195,7 @@ impl LoaderPorts for TableRig {
 
     fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError> {
         self.awaited.borrow_mut().push(end);
-        let query = RecordQuery { view: self.plan.row_views[0].id, end, hashes: hashes.to_vec() };
+        let query = RecordQuery { view: self.plan.tables().next().unwrap().id, end, hashes: hashes.to_vec() };
         Ok(self.shard.borrow_mut().table_rows().stored_records(&query).unwrap())
     }
 

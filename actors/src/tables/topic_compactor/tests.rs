@@ -76,3 +76,11 @@ fn tombstone_outlasts_all_other_records_of_its_key() {
     let records = [row("1", "a"), tombstone("1"), tombstone("2"), broken("3"), tombstone("3")];
     assert_eq!(obsolete(&["rows"], &records, ALL, ALL), [0, 2]);
 }
+
+#[test]
+fn a_version_stays_while_a_later_one_needs_its_values() {
+    let unchanged = row("1", "__debezium_unavailable_value");
+    let records = [row("1", "a"), row("1", "b"), unchanged.clone(), unchanged, row("1", "c")];
+    assert_eq!(obsolete(&["rows"], &records[..4], ALL, ALL), [0]);
+    assert_eq!(obsolete(&["rows"], &records, ALL, ALL), [0, 1, 2, 3]);
+}

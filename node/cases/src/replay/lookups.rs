@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder};
+use featuregrid_actors::decode::{FileRowValues, RawRecord, RecordDecoder};
 use featuregrid_actors::derived::{EventLookups, LookupEvaluator, LookupRead};
 use featuregrid_actors::training::TrainingHistoryError;
 use featuregrid_actors::window::LookupTime;
@@ -38,7 +38,8 @@ impl CaseReplay<'_> {
             let new_decoder =
                 || RecordDecoder::new(Arc::clone(plan), partition.in_source(source), PartitionPosition::start(0));
             let decoder = decoders.entry(partition).or_insert_with(new_decoder);
-            let derived = ReplayedRecord::decode(decoder, written, raw, Some(lookups.encode()));
+            let derived =
+                ReplayedRecord::decode(decoder, written, raw, &mut FileRowValues::default(), Some(lookups.encode()));
 
             let original = &mut self.records[at];
             if original.outcome == ACCEPTED && derived.outcome != ACCEPTED {

@@ -10,7 +10,7 @@ use anyhow::anyhow;
 use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
 use arrow_schema::DataType;
-use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_actors::decode::{DecodedField, follow_json, is_placeholder};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::ids::SourceId;
@@ -185,6 +185,8 @@ pub(super) struct FieldColumn<'p> {
     pub(super) usage: FieldUse,
     /// The names that the source reads inside the cell.
     pub(super) nested: NameTree,
+    /// See [`SourcePlan::has_row_topic`].
+    pub(super) has_row_topic: bool,
 }
 
 impl<'p> FieldColumn<'p> {
@@ -259,7 +261,7 @@ impl<'p> FieldColumn<'p> {
             return Err(best_name);
         };
         let nested = NameTree::below(source, &field.path[..field.path.len() - rest.len()]);
-        Ok(Self { column, field, rest, usage, nested })
+        Ok(Self { column, field, rest, usage, nested, has_row_topic: source.has_row_topic() })
     }
 
     /// The kind of number or time notation to convert in this column; `None` if its cells must stay as they are
@@ -392,7 +394,9 @@ impl<'p> FieldColumn<'p> {
             // Only JSON is searched for the rest of the path. Any other cell is the value itself, as in a column `user`
             // that holds the field at `user.id`.
             TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && looks_like_json(&json) => {
-                follow_json(&json, rest)
+                // The decoder replaces the placeholder of a whole column by the field's previous value.
+                let is_unchanged = self.has_row_topic && is_placeholder(&DecodedField::Text(Cow::Borrowed(&json)));
+                if is_unchanged { DecodedField::Text(json) } else { follow_json(&json, rest) }
             }
             cell => self.decode_cell(cell),
         }

@@ -7,9 +7,9 @@ use featuregrid_protocol::number;
 use featuregrid_protocol::plan::{FieldEncoding, FieldKind, FieldPlan, FieldRules, RecordPart};
 
 use super::InferredSource;
+use super::envelopes::{ChangeLayout, RecordEnvelopes};
 use crate::InferenceOptions;
 use crate::column::ColumnType;
-use super::envelopes::{ChangeLayout, RecordEnvelopes};
 use crate::sample::{ConnectType, EventSample, SampledColumn};
 
 pub(super) fn normalize(sample: &mut EventSample, envelopes: &RecordEnvelopes) {
@@ -37,7 +37,9 @@ pub(super) fn zone_warning(source: &InferredSource, options: &InferenceOptions) 
         let ColumnType::Time(notation) = &column.of else { continue };
         let is_assumed = match options.notation.zone {
             None => column.sampled.assumes_utc(&notation.rules),
-            Some(_) => notation.rules.is_local && notation.rules.unit.is_some() && column.sampled.connect_type.is_none(),
+            Some(_) => {
+                notation.rules.is_local && notation.rules.unit.is_some() && column.sampled.connect_type.is_none()
+            }
         };
         if is_assumed {
             labels.push(column.sampled.label());

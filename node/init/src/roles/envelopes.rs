@@ -55,7 +55,8 @@ impl RecordEnvelopes {
             sample.find(from, &["schema", "name"]).is_some_and(|name| name.texts().any(|name| name.ends_with(suffix)))
         };
         // Debezium names its schemas after the topic, as in `shop.public.orders.Value`.
-        let has_row_schemas = has_schema_name(RecordPart::Payload, ".Value") && has_schema_name(RecordPart::Key, ".Key");
+        let has_row_schemas =
+            has_schema_name(RecordPart::Payload, ".Value") && has_schema_name(RecordPart::Key, ".Key");
         let changes = if has(&["op"]) && has(&["source"]) && (has(&["after"]) || has(&["before"])) {
             Some(ChangeLayout::Debezium)
         } else if has(&["__op"]) || has(&["__deleted"]) || has_row_schemas {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression, list};
-use crate::definition::shape::{truth, METADATA_KEYS, SectionKeys, YamlSection, path, reject, with_metadata};
+use crate::definition::shape::{METADATA_KEYS, SectionKeys, YamlSection, path, reject, truth, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
 use crate::format_level::FormatLevel;

@@ -116,7 +116,7 @@ impl EventChecker {
             return Err(format!("the header `{name}` is reserved for erased records; use another name"));
         }
 
-        let record = self.as_raw(new);
+        let record = self.as_raw(new).unwrap_tombstone(self.0.source_plan());
         let decoder = &mut self.0;
         let mut times: Option<(Timestamp, Timestamp)> = None;
         let outcome = decoder.record_and_inspect(&record, |event| {
@@ -125,6 +125,9 @@ impl EventChecker {
             }
             inspect(event);
         });
+        // Only the loader has the row's previous values, and so only the loader can judge the row.
+        let awaits_values = decoder.last_row_key().is_some() && decoder.needs_previous_values(&record);
+        let outcome = outcome.filter(|_| !awaits_values);
         let warning =
             outcome.and_then(|outcome| decoder.explainer().explain(&record, outcome)).map(InputQuotation::reveal);
 
@@ -137,7 +140,7 @@ impl EventChecker {
         // `explain_implausible_time` judges the last event time that the decoder saw. A record without an event time
         // leaves that of an earlier record in place, so the check is skipped then, unless there was no earlier record.
         let is_first_record = record.offset == 0;
-        if (times.is_some() || is_first_record)
+        if (times.is_some() || (is_first_record && !awaits_values))
             && let Some(why) = decoder.explainer().explain_implausible_time()
         {
             return Err(why);

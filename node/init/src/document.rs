@@ -93,6 +93,9 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         lines.add_commented(format!("      {}: {}", op.name, names::path(&op.path)), "the kind of change");
         lines.add(format!("    delete_if: {} == \"{}\"", op.name, op.delete));
     }
+    if source.has_old_rows {
+        lines.add_commented("    keep_before: false", "the old row of each change is not stored");
+    }
 
     if let Some(time) = time {
         write_time(time, source, &mut lines);

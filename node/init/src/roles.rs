@@ -17,7 +17,7 @@ use featuregrid_protocol::plan::{FieldRules, NULL_SPELLINGS, RecordPart};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use self::changes::RowRoles;
-use self::envelopes::{OperationColumn, RecordEnvelopes};
+use self::envelopes::{ChangeLayout, OperationColumn, RecordEnvelopes};
 use crate::InferenceOptions;
 use crate::column::{ColumnType, TimeNotation, TypedColumn};
 use crate::names::identifier;
@@ -95,6 +95,8 @@ pub(crate) struct InferredSource {
     pub(crate) rows: usize,
     /// Whether the sample consists of log records rather than plain rows.
     pub(crate) has_records: bool,
+    /// Whether the records have Debezium's envelope, with the old row in `before`.
+    pub(crate) has_old_rows: bool,
     pub(crate) fields: Vec<InferredField>,
     /// The texts, such as `NA`, that are read as null.
     pub(crate) nulls: Vec<&'static str>,
@@ -158,6 +160,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         format: std::mem::take(&mut sample.format),
         rows: sample.rows(),
         has_records: sample.has_records,
+        has_old_rows: envelopes.changes == Some(ChangeLayout::Debezium),
         fields: Vec::new(),
         nulls: Vec::new(),
         left_out: Vec::new(),

@@ -25,6 +25,7 @@ fn rows_with_an_entity_and_a_creation_time_are_aggregated() {
     assert_eq!(setting(&inferred, "row_key"), Some("[id]"));
     assert_eq!(setting(&inferred, "delete_if"), Some("op == \"d\""));
     assert_eq!(setting(&inferred, "event_timestamp"), Some("after.created_at"));
+    assert_eq!(setting(&inferred, "keep_before"), Some("false"));
     assert_eq!(setting(&inferred, "wei_mean"), None);
     // The deletion has neither a key nor a time.
     assert_eq!(setting(&inferred, "where"), None);

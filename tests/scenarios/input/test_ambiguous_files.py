@@ -132,6 +132,8 @@ def test_parquet_file_with_two_spellings_of_a_path_warns(servers, other):
     [
         ("order,amount", ["1001,5"], "column `order` has plain values"),
         ("order", ["", '"{""Net"": 2}"'], "names inside a text must match exactly"),
+        ("order", ['"{""tax"": NaN, ""Net"": 2}"'], "names inside a text must match exactly"),
+        ("order", ['"{""net"": 1, ""Net"": 1}"', '"{""net"": NaN, ""Net"": 2}"'], "merge the two"),
         ("order,order.net", ['"{""net"": 1}",', ",2"], "to read it from `order` instead"),
         ("order,order.net", ["1001,2"], None),
         ("order", ["", '"{""net"": 2}"', '"{""tax"": 2}"'], None),
@@ -204,6 +206,7 @@ def test_table_warns_of_an_unread_nested_name_until_its_file_is_corrected(server
         exact + json.dumps(shadowed) + "\n",
         exact + json.dumps({"k": "b", "order": '\n{"Net":2}'}) + "\n",
         'k,order\nb,"{""Net"":2}"\n',
+        'k,order\nb,"{""Net"":2,""ratio"":Infinity}"\n',
         exact + '{"k":"b","order":{"net":1,"Net":1}}\n{"k":"b","order":{"net":"","Net":2}}\n',
         exact + json.dumps({"k": "b", "order": json.dumps('{"Net":2}')}) + "\n",
         parquet.read_bytes(),

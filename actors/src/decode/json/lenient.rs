@@ -2,7 +2,7 @@
 
 /// The JSON string that replaces a bare `NaN`: `"NaN"` with its first character escaped. No serializer writes that
 /// spelling, so the decoder can distinguish the number from the ordinary text `"NaN"`.
-pub(super) const BARE_NAN: &str = r#""\u004eaN""#;
+pub const BARE_NAN: &str = r#""\u004eaN""#;
 /// Each bare word and its replacement.
 const NON_FINITE: [(&str, &str); 3] = [("NaN", BARE_NAN), ("-Infinity", "\"-Infinity\""), ("Infinity", "\"Infinity\"")];
 

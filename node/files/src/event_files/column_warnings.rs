@@ -16,7 +16,7 @@ use serde::de::IgnoredAny;
 
 use super::columns::{FieldColumn, candidates, holds_path, named_slots};
 use super::tabular_layout::TableLayout;
-use crate::input::cell::{TableCell, looks_like_json};
+use crate::input::cell::{TableCell, looks_like_json, repaired};
 use crate::input::shapes::SeenShapes;
 use crate::input::{TableBatch, names};
 
@@ -126,9 +126,11 @@ impl WatchedColumn<'_> {
                     let has_path = follow_json(json, rest) != DecodedField::Missing;
                     return has_path.then(|| competition_warning(field, chosen, name));
                 }
-                if self.shapes.has_shape_of(json) || serde_json::from_str::<IgnoredAny>(json).is_err() {
+                if self.shapes.has_shape_of(json) {
                     return None;
                 }
+                let json = &repaired(json);
+                serde_json::from_str::<IgnoredAny>(json).ok()?;
                 self.shapes.remember_last();
 
                 let other_names = match cell {

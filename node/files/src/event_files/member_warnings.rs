@@ -7,10 +7,9 @@
 
 use std::collections::HashSet;
 
-use featuregrid_actors::decode::quote_non_finite;
-
 use super::added_members::{AddedMembers, DeclaredMember};
 use super::json::JsonMembers;
+use crate::input::cell::repaired;
 use crate::input::members;
 use crate::input::name_tree::{NameForm, OtherName};
 use crate::input::shapes::SeenShapes;
@@ -37,8 +36,7 @@ impl<'a> MemberWarnings<'a> {
             return Vec::new();
         }
 
-        let repaired = quote_non_finite(payload);
-        let payload = repaired.as_deref().unwrap_or(payload);
+        let payload = &repaired(payload);
         let Ok(row) = members(payload) else { return Vec::new() };
         self.shapes.remember_last();
 

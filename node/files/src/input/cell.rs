@@ -6,6 +6,7 @@ use arrow_array::cast::AsArray as _;
 use arrow_array::{Array, downcast_dictionary_array, types as arrow};
 use arrow_schema::{DataType, TimeUnit};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use featuregrid_actors::decode::{BARE_NAN, quote_non_finite};
 use featuregrid_protocol::request::RawRequestValue;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -250,13 +251,19 @@ pub(crate) fn looks_like_json(text: &str) -> bool {
 /// The content of `json`, if that is a text with an object or a list. The content may be quoted several times.
 pub(super) fn json_in_text(json: &str) -> Option<String> {
     let text: String = serde_json::from_str(json).ok()?;
-    if looks_like_json(&text) { Some(text) } else { json_in_text(&text) }
+    if looks_like_json(&text) { Some(repaired(&text).into_owned()) } else { json_in_text(&text) }
+}
+
+/// `json` as the decoder reads it, with quotes around each bare `NaN` and `Infinity`.
+pub(crate) fn repaired(json: &str) -> Cow<'_, str> {
+    quote_non_finite(json).map_or(Cow::Borrowed(json), Cow::Owned)
 }
 
 /// Whether the JSON value `json` is null, or a text that exports commonly write in place of null.
 pub(super) fn resembles_null(json: &[u8]) -> bool {
     const NULL_TEXTS: [&[u8]; 8] = [b"", b"nan", b"null", b"none", b"na", b"n/a", b"-", br"\\n"];
     match json {
+        _ if json == BARE_NAN.as_bytes() => true,
         [b'"', text @ .., b'"'] => NULL_TEXTS.iter().any(|null| text.trim_ascii().eq_ignore_ascii_case(null)),
         _ => json == b"null",
     }

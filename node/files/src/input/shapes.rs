@@ -35,7 +35,8 @@ impl SeenShapes {
     }
 }
 
-/// Appends the keys and brackets of `json`, an `n` for each null, and an `e` for each text that resembles null.
+/// Appends the keys and brackets of `json`, the `n` of each null and the `N` of each bare `NaN`, and an `e` for each
+/// text that resembles null.
 fn write_shape(mut json: &[u8], shape: &mut Vec<u8>) {
     while let [byte, rest @ ..] = json {
         json = match byte {
@@ -51,7 +52,7 @@ fn write_shape(mut json: &[u8], shape: &mut Vec<u8>) {
                 }
                 after
             }
-            b'{' | b'}' | b'[' | b']' | b'n' => {
+            b'{' | b'}' | b'[' | b']' | b'n' | b'N' => {
                 shape.push(*byte);
                 rest
             }
@@ -105,6 +106,12 @@ mod tests {
         for other in [r#"{"a":{"B":1},"c":1}"#, r#"{"a":{"b":1,"c":1}}"#, r#"{"a":{"b":null},"c":1}"#, r#"{"a\"#] {
             assert!(!is_same_shape(r#"{"a":{"b":1},"c":1}"#, other), "{other}");
         }
+    }
+
+    #[test]
+    fn bare_nan_has_another_shape_than_a_number() {
+        assert!(!is_same_shape(r#"{"a":1}"#, r#"{"a":NaN}"#));
+        assert!(!is_same_shape(r#"{"a":"{\"b\":NaN}"}"#, r#"{"a":"{\"B\":NaN}"}"#));
     }
 
     #[test]

@@ -202,6 +202,12 @@ mod tests {
     }
 
     #[test]
+    fn text_may_contain_the_bare_words_that_python_writes() {
+        assert_eq!(forms(r#"{"items":"{\"id\":NaN,\"ID\":1}"}"#), [NameForm::Shadowed]);
+        assert_eq!(forms(r#"{"items":"{\"ID\":1,\"ratio\":-Infinity}"}"#), [NameForm::AliasInText]);
+    }
+
+    #[test]
     fn alias_in_a_text_is_unread() {
         assert_eq!(forms(r#"{"items":"\"{\\\"ID\\\":1}\""}"#), [NameForm::AliasInText]);
         assert_eq!(forms(r#"{"items":"{\"ID\":1}"}"#), [NameForm::AliasInText]);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::NameTree;
+use crate::input::cell::repaired;
 use crate::input::shapes::SeenShapes;
 
 pub struct UnreadNames<'a> {
@@ -20,7 +21,7 @@ impl<'a> UnreadNames<'a> {
         Self { tree, has_nested_paths, shapes: SeenShapes::default(), warnings: BTreeMap::new() }
     }
 
-    /// `payload` must be a valid JSON object.
+    /// `payload` must be a JSON object that the decoder accepts.
     pub fn note_row(&mut self, payload: &[u8]) {
         if !self.has_nested_paths {
             return;
@@ -31,7 +32,7 @@ impl<'a> UnreadNames<'a> {
         }
         self.shapes.remember_last();
 
-        for name in self.tree.other_names(&payload) {
+        for name in self.tree.other_names(&repaired(&payload)) {
             if let Some(warning) = name.why_unread() {
                 self.warnings.entry(name.declared).or_insert(warning);
             }

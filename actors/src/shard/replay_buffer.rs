@@ -236,3 +236,69 @@ impl Shard {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::key::KeyHash;
+    use featuregrid_protocol::row::RowPlace;
+
+    use super::*;
+
+    const VIEW: ViewId = ViewId(1);
+
+    fn second(number: i64) -> Timestamp {
+        Timestamp(0) + Span::seconds(number)
+    }
+
+    /// A buffer that began at second 0, with a checkpoint and a change for each key and second.
+    fn buffer_with(changes: &[(&str, i64)]) -> ReplayBuffer {
+        let mut checkpoints = ViewCheckpoints::new(second(0));
+        for (key, time) in changes {
+            checkpoints.add_checkpoint(key.as_bytes(), second(*time), vec![None]);
+            add_change(&mut checkpoints, key, *time);
+        }
+        ReplayBuffer(BTreeMap::from([(VIEW, checkpoints)]))
+    }
+
+    fn add_change(checkpoints: &mut ViewCheckpoints, key: &str, time: i64) {
+        let (hash, ts, place) = (KeyHash(0), second(0), RowPlace::of(0));
+        let head = RowHead { hash, ts, place, present: 1, bad: 0, view: 0, key_len: 1, number_len: 0 };
+        let row = Row { head: &head, key: key.as_bytes(), numbers: &[], texts: PackedTexts::of(""), id: None };
+        checkpoints.add_row(PartitionId(0), second(time), &row);
+    }
+
+    #[test]
+    fn replay_begins_before_the_first_change_after_the_cutoff() {
+        let buffer = buffer_with(&[("a", 10), ("b", 15), ("a", 20)]);
+        let replayed = |cutoff| buffer.checkpoints_for(VIEW, b"a", LookupTime::at(second(cutoff))).len();
+        assert_eq!([9, 10, 19, 20].map(replayed), [2, 1, 1, 0]);
+    }
+
+    #[test]
+    fn dropped_changes_free_their_memory_and_make_earlier_lookups_unavailable() {
+        let mut buffer = buffer_with(&[("a", 10), ("b", 15), ("a", 20)]);
+        buffer.0.get_mut(&VIEW).unwrap().drop_until(second(15));
+        assert!(!buffer.has_changes_after(VIEW, second(14), second(30)));
+        assert!(buffer.has_changes_after(VIEW, second(15), second(30)));
+
+        let checkpoints = buffer.0.get_mut(&VIEW).unwrap();
+        checkpoints.drop_until(second(20));
+        assert!(checkpoints.by_key.is_empty());
+        assert_eq!((buffer.bytes(), buffer.oldest()), (0, None));
+    }
+
+    #[test]
+    fn change_without_a_checkpoint_makes_earlier_lookups_unavailable() {
+        let mut buffer = buffer_with(&[]);
+        add_change(buffer.0.get_mut(&VIEW).unwrap(), "a", 10);
+        assert!(!buffer.has_changes_after(VIEW, second(9), second(30)));
+    }
+
+    #[test]
+    fn forgotten_view_has_no_changes_from_before_the_clock() {
+        let mut buffer = buffer_with(&[("a", 10)]);
+        buffer.forget(VIEW);
+        assert!(!buffer.has_changes_after(VIEW, second(29), second(30)));
+        assert!(buffer.has_changes_after(VIEW, second(30), second(30)));
+    }
+}

@@ -49,7 +49,7 @@ impl EvaluatedEvent {
     fn answer(&mut self, lookup: usize, reading: FeatureReading) -> Option<Timestamp> {
         let read = self.evaluator.next_read(&mut self.event, lookup, WAIT).unwrap();
         self.evaluator.accept(&mut self.event, lookup, EdgePrecision::Exact, vec![reading]);
-        read.time
+        read.time.map(|time| time.at)
     }
 
     fn result(&mut self, lookup: usize) -> (Value, Option<LookupMark>) {

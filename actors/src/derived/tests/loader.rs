@@ -52,7 +52,7 @@ impl LoadingNode {
         while let Some(batch) = self.loader.due_reads(MonotonicTime(at(now).0)).pop() {
             // Each of these views has one result.
             let answers = batch.reads.iter().map(|read| {
-                let as_of = read.time.map_or(AsOf::Now { clock: at(now) }, AsOf::At);
+                let as_of = read.as_of(&self.node.plan, &self.node.plan.views[batch.selection.view], at(now));
                 self.node.shard.read(batch.selection.view, &read.key, as_of).unwrap()
             });
             self.loader.accept(&batch, answers);

@@ -67,6 +67,7 @@ pub(super) fn read(
         .max();
     let (requested, at) = match as_of {
         AsOf::At(at) => (at, at),
+        AsOf::Lookup(time) => (time.at, time.at),
         AsOf::Now { clock } => match newest {
             Some(newest) if newest <= clock + plan.sources[0].max_skew => (clock, clock.max(newest + Span(1))),
             _ => (clock, clock),

@@ -160,6 +160,7 @@ class LookupDict(TypedDict, total=False):
     view: Required[str]
     key: dict[str, str]
     wait: Duration
+    backdate: bool
 
 
 class DerivedFieldDict(TypedDict, total=False):

@@ -83,7 +83,7 @@ pub enum ControlChange {
     },
     /// Erases keys. `definitions` repeats the active text.
     Erase { definitions: String, request: Box<ErasureRequest> },
-    /// Begins or ends the partial coverage of a source with `row_key`. `definitions` repeats the active text.
+    /// Starts or ends the partial coverage of a source with `row_key`. `definitions` repeats the active text.
     LostRows { definitions: String, source: SourceId, lost: LostRows },
 }
 

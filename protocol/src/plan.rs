@@ -76,7 +76,7 @@ pub use operator::{
     AccumulatorSet, AnomalyBaseline, ExactLimits, Operator, OperatorArgument, PercentileLevel, SECONDS, SigmaThreshold,
     VarianceKind,
 };
-pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, PlanImports, SourcePast};
+pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, KnownVersions, PlanImports, SourcePast};
 pub use requested::{QualifiedName, ReadCatalog, UnknownName};
 pub use row_key::RowKeyPlan;
 pub use row_share::RowShare;

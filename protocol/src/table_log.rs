@@ -24,14 +24,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub use self::ledger::{
-    FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, PreparedErasure, StagedLoad, TableLedger, TimeRange,
+    FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, PreparedErasure, StagedLoad, TableLedger,
 };
-pub use self::topic_ledger::{AwaitedSnapshot, KnownVersions, OrphanedRecords, TopicLedger};
+pub use self::topic_ledger::{AwaitedSnapshot, OrphanedRecords, TopicLedger};
 pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};
 use crate::derived::{DerivedCursor, RecordPlace};
 use crate::format_level::FormatLevel;
 use crate::ids::{Offset, TopicId};
+use crate::plan::KnownVersions;
 use crate::position::RecordFingerprint;
 use crate::time::{Span, Timestamp};
 use crate::varint::{ByteReader, CorruptState, put, put_signed};

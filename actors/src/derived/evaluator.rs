@@ -44,9 +44,8 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{DerivedPlan, FieldSlot, Plan, ViewPlan};
+use featuregrid_protocol::plan::{DerivedPlan, FieldSlot, KnownVersions, Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
-use featuregrid_protocol::table_log::KnownVersions;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 

@@ -14,10 +14,10 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{KnownVersions, Plan};
 use featuregrid_protocol::position::{LogCursor, OffsetVector};
 use featuregrid_protocol::schema::ParsedSchema;
-use featuregrid_protocol::table_log::{KnownVersions, SegmentHead, TableSegment};
+use featuregrid_protocol::table_log::{SegmentHead, TableSegment};
 use featuregrid_protocol::time::Timestamp;
 
 use super::partition::PartitionLoader;

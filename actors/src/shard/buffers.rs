@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use super::derivation::DerivationState;
 use super::layout::ViewBoundsCache;
-use super::lookup_replay::EntityReplay;
+use super::lookup_replay::LookupReplay;
 use super::translate::{RowTranslation, TranslatedValues};
 use crate::window::{LadderBounds, WindowResults};
 
@@ -52,5 +52,5 @@ pub(super) struct ReadBuffers {
     /// Whether the current read differs from the last one only in its request values.
     pub(super) is_repeat: bool,
     pub(super) view_bounds: ViewBoundsCache,
-    pub(super) replay: Option<Box<EntityReplay>>,
+    pub(super) replay: Option<Box<LookupReplay>>,
 }

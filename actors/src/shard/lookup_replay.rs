@@ -39,7 +39,7 @@ pub(super) struct ReplayedRead<'a> {
 
 /// The replay for the last lookup. It must be dropped whenever rows are applied or the plan changes.
 #[derive(Debug)]
-pub(super) struct EntityReplay {
+pub(super) struct LookupReplay {
     shard: Shard,
     view: usize,
     key: Vec<u8>,
@@ -67,7 +67,7 @@ fn earliest_cutoff(row: &BufferedRow) -> Timestamp {
     row.version.max(row.head.ts + Span::TICK)
 }
 
-impl EntityReplay {
+impl LookupReplay {
     fn new(
         state: &RangeState,
         positions: PartitionPositions,
@@ -159,7 +159,7 @@ impl ShardReader<'_> {
         let mut replay = match self.scratch.replay.take() {
             Some(replay) if replay.can_continue_to(read, checkpoints) => replay,
             _ => {
-                Box::new(EntityReplay::new(state, self.frontiers.positions(state.frontier).clone(), read, checkpoints))
+                Box::new(LookupReplay::new(state, self.frontiers.positions(state.frontier).clone(), read, checkpoints))
             }
         };
         replay.advance_to(read.time, checkpoints);

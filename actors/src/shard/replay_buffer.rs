@@ -136,7 +136,7 @@ impl ViewCheckpoints {
 }
 
 impl ReplayBuffer {
-    /// Begins to buffer the changes of `view`, unless that has already begun. `clock` is the clock of its source,
+    /// Starts to buffer the changes of `view`, unless that has already begun. `clock` is the clock of its source,
     /// which no applied change exceeds.
     pub(super) fn begin(&mut self, view: ViewId, clock: Timestamp) {
         self.0.entry(view).or_insert_with(|| ViewCheckpoints::new(clock));
@@ -261,8 +261,9 @@ mod tests {
     }
 
     fn add_change(checkpoints: &mut ViewCheckpoints, key: &str, time: i64) {
-        let (hash, ts, place) = (KeyHash(0), second(0), RowPlace::of(0));
-        let head = RowHead { hash, ts, place, present: 1, bad: 0, view: 0, key_len: 1, number_len: 0 };
+        let place = RowPlace::of(0);
+        let head =
+            RowHead { hash: KeyHash(0), ts: second(0), place, present: 1, bad: 0, view: 0, key_len: 1, number_len: 0 };
         let row = Row { head: &head, key: key.as_bytes(), numbers: &[], texts: PackedTexts::of(""), id: None };
         checkpoints.add_row(PartitionId(0), second(time), &row);
     }

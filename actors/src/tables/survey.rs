@@ -8,8 +8,8 @@ use std::sync::Arc;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::table_log::{FileFacts, LoadedFile, PathHash, TableRecord, TimeRange};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::table_log::{FileFacts, LoadedFile, PathHash, TableRecord};
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::ports::{FileShape, LoadError, RecordSort};

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::table_log::{LoadReport, SourcePosition, TimeRange, TopicLedger};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::table_log::{LoadReport, SourcePosition, TopicLedger};
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 
 use super::carry_forward::{TopicPartitions, carry_forward};
 use super::compare::{ComparisonRules, CopiedVersions};

@@ -5,8 +5,8 @@
 
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::plan::SourcePlan;
-use featuregrid_protocol::table_log::{FileFacts, TimeRange};
-use featuregrid_protocol::time::epoch;
+use featuregrid_protocol::table_log::FileFacts;
+use featuregrid_protocol::time::{TimeRange, epoch};
 
 use super::ports::LoadError;
 use super::survey::SurveyedFile;

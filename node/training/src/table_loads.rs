@@ -15,8 +15,8 @@ use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
 use featuregrid_archive::HistoryReader;
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
-use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::table_log::{KnownVersions, SegmentHead};
+use featuregrid_protocol::plan::{KnownVersions, Plan};
+use featuregrid_protocol::table_log::SegmentHead;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -18,9 +18,8 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{
-    DerivedPast, EarlierFormat, FeaturePlan, LostRows, Plan, SourcePast, SourcePlan, ViewPlan,
+    DerivedPast, EarlierFormat, FeaturePlan, KnownVersions, LostRows, Plan, SourcePast, SourcePlan, ViewPlan,
 };
-use featuregrid_protocol::table_log::KnownVersions;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 

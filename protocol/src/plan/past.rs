@@ -17,8 +17,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
 use crate::mutations::{Mutation, enabled};
-use crate::table_log::KnownVersions;
-use crate::time::{Span, Timestamp};
+use crate::time::{Span, TimeRange, Timestamp};
 
 /// The facts about a source that do not follow from its current definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +62,17 @@ pub struct EarlierFormat {
     pub format: RecordFormat,
     /// The offset at which the next format took effect, by partition number.
     pub ends: BTreeMap<u32, Offset>,
+}
+
+/// The times for which the log of a topic has the versions of its rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownVersions {
+    /// Versions from before this time may be absent.
+    pub from: Timestamp,
+    /// When the first load ended.
+    pub first_load: Timestamp,
+    /// The versions of this later period are absent too.
+    pub gap: TimeRange,
 }
 
 impl Default for SourcePast {

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::TopicLedger;
 use crate::ids::{ControlIndex, Offset};
-use crate::time::Timestamp;
+use crate::time::{TimeRange, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableLedger {
@@ -161,45 +161,4 @@ pub struct LoggedVersions {
     pub are_all_listed: bool,
     /// Why a part of the log could not be read, since it was last read whole.
     pub gap: Option<String>,
-}
-
-/// An interval of time that includes both bounds. The default is empty.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimeRange {
-    pub oldest: Timestamp,
-    pub newest: Timestamp,
-}
-
-impl Default for TimeRange {
-    fn default() -> Self {
-        Self { oldest: Timestamp::MAX, newest: Timestamp::MIN }
-    }
-}
-
-impl TimeRange {
-    pub const ALL: Self = Self { oldest: Timestamp::MIN, newest: Timestamp::MAX };
-
-    #[must_use]
-    pub fn at(time: Timestamp) -> Self {
-        Self { oldest: time, newest: time }
-    }
-
-    #[must_use]
-    pub fn is_empty(self) -> bool {
-        self.oldest > self.newest
-    }
-
-    #[must_use]
-    pub fn contains(self, time: Timestamp) -> bool {
-        (self.oldest..=self.newest).contains(&time)
-    }
-
-    #[must_use]
-    pub fn overlaps(self, other: Self) -> bool {
-        self.oldest.max(other.oldest) <= self.newest.min(other.newest)
-    }
-
-    pub fn extend(&mut self, other: Self) {
-        *self = Self { oldest: self.oldest.min(other.oldest), newest: self.newest.max(other.newest) };
-    }
 }

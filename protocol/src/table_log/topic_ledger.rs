@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::TimeRange;
 use crate::ids::{Offset, TopicId};
-use crate::time::Timestamp;
+use crate::time::{TimeRange, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicLedger {
@@ -45,17 +44,6 @@ pub struct AwaitedSnapshot {
     pub missing: u64,
     /// When a comparison first found this count.
     pub since: Timestamp,
-}
-
-/// The times for which the log of a topic has the versions of its rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KnownVersions {
-    /// Versions from before this time may be absent.
-    pub from: Timestamp,
-    /// When the first load ended.
-    pub first_load: Timestamp,
-    /// The versions of this later period are absent too.
-    pub gap: TimeRange,
 }
 
 impl TopicLedger {

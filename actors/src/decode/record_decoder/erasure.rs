@@ -26,8 +26,8 @@ use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
-use featuregrid_protocol::table_log::{TableRecord, TimeRange};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::table_log::TableRecord;
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 
 use super::RecordDecoder;
 use super::erasure_state::{DecoderErasures, RecordSurvey, precedes};

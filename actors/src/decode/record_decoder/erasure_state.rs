@@ -17,8 +17,8 @@ use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::{Plan, RecordKeys, SourcePlan};
-use featuregrid_protocol::table_log::{TableRecord, TimeRange};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::table_log::TableRecord;
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 
 use super::lookups::LookupSlots;
 use crate::decode::headers::RecordHeaders;

@@ -8,8 +8,7 @@
 //! - With `explode`, a record has several events, numbered from 0.
 //! - A record of an erased key is reduced to its *remains*, which are its event times.
 
-use featuregrid_protocol::table_log::TimeRange;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 
 use super::chunk_builder::ChunkBuilder;
 use super::erasure_state::{DecoderErasures, RecordSurvey};

@@ -9,8 +9,7 @@
 use featuregrid_protocol::limits::{RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::row::RowBatch;
-use featuregrid_protocol::table_log::TimeRange;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 
 use super::events::EventClassifier;
 use crate::decode::explode::ExplodedRows;

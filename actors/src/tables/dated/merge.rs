@@ -26,8 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
-use featuregrid_protocol::table_log::{LoadReport, PathHash, TableLedger, TableRecord, TimeRange};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::table_log::{LoadReport, PathHash, TableLedger, TableRecord};
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 
 use super::scope::LoadScope;
 use crate::decode::{RawRecord, RecordHeaders};

@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::plan::{DatedRows, PathStep, folded_name};
-use featuregrid_protocol::table_log::{LoadedFile, LoggedVersions, PathHash, TableLedger, TimeRange};
-use featuregrid_protocol::time::{Span, Timestamp, civil, epoch};
+use featuregrid_protocol::table_log::{LoadedFile, LoggedVersions, PathHash, TableLedger};
+use featuregrid_protocol::time::{Span, TimeRange, Timestamp, civil, epoch};
 
 use crate::tables::files::entry;
 use crate::tables::survey::SurveyedFile;

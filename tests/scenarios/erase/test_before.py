@@ -150,3 +150,27 @@ def test_keep_before_false_stores_no_old_row_and_cleans_the_current_ones(servers
         (merged(ORDERS, LOGINS, DROPPING.replace("orders", "logins")), "needs `row_key`"),
     ]:
         assert error in featuregrid("validate", servers.write("wrong.yaml", definitions), check=False).stderr
+
+
+def test_carried_values_leave_with_their_owner_and_stay_for_the_next_one(servers):
+    sized = """sources: { orders: { fields: { note: after.note, size: { path: after.doc.size, type: int } } } }
+feature_views:
+  sized: { entity: user, source: orders, features: { total: { sum: size, window: lifetime } } }
+"""
+    shop = ErasureShop(servers, merged(ORDERS, sized))
+    person, secret = new_key(), new_key()
+    for id, owner, note in [("1", person, secret), ("2", "u1", "harmless")]:
+        insert, update = change(None, person), change(person, owner)
+        insert["after"] |= {"note": note, "doc": json.dumps({"size": 7})}
+        update["after"] |= dict.fromkeys(["note", "doc"], "__debezium_unavailable_value")
+        for record in (insert, update):
+            shop.node.command("push", "orders", json.dumps(record), "--key", id)
+            sync(shop.node, "orders")
+    assert shop.of_users("sized", person, "u1") == [7, 7]
+
+    shop.erase(person)
+    shop.assert_nothing_stored(person)
+    assert not shop.search(secret) and shop.of_users("sized", "u1") == [7]
+    sync(shop.node, "orders", flags=["--compare"])
+    shop.rebuild("sized")
+    assert shop.of_users("sized", "u1") == [7]

@@ -31,7 +31,7 @@ fn a_released_history_file_loses_only_the_content_of_the_erased_line() {
         let mut remains = TableRecord::default();
         remains.add_header(RecordHeaders::ERASED, "1 1");
         let replacements = [(cell(&before, "offset", 1).parse().unwrap(), remains)].into();
-        let rewritten = history_file::rewrite(original.clone(), &replacements).unwrap().into();
+        let rewritten = history_file::rewrite(original.clone(), &replacements, &[]).unwrap().into();
         assert_eq!(check_file(&rewritten).unwrap(), check_file(&original).unwrap());
 
         let after = lines(&rewritten);

@@ -14,8 +14,8 @@
 //! step        reads                       follows
 //! AtEvent     at the event's time
 //! AfterWait   at that time plus `wait`    a miss, if the lookup has a `wait`
-//! FirstLoad   the table's first load      a miss before the table's known versions (only in a fill)
-//! PresentRow  the table's present row     a second miss, if the table is read at arrival times (only live)
+//! FirstLoad   the table's first load      a miss before the table's known versions
+//! PresentRow  the table's present row     a further miss, if the table is read at arrival times (only live)
 //! Later       the view's present values   a read at a time that the view does not cover (only live)
 //! ```
 //!
@@ -348,7 +348,7 @@ impl LookupEvaluator {
         let is_out_of_range = readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange);
         let is_rounded = edge == EdgePrecision::Rounded;
 
-        let is_timed_read = matches!(step, LookupStep::AtEvent | LookupStep::AfterWait);
+        let is_timed_read = matches!(step, LookupStep::AtEvent | LookupStep::AfterWait | LookupStep::FirstLoad);
         let needs_present_values = is_timed_read && is_out_of_range && self.is_live;
         event.steps[lookup] = if needs_present_values && !enabled(Mutation::L10OutOfRangeIsNull) {
             // The view cannot be evaluated at that time, so fall back to its present values.
@@ -367,7 +367,8 @@ impl LookupEvaluator {
         event.missed |= u32::from(is_miss) << lookup;
         let is_backdated = step == LookupStep::FirstLoad && !is_miss;
         event.backdated |= u32::from(is_backdated) << lookup;
-        let lacks_versions = coverage == VersionCoverage::Unknown;
+        // The live loader leaves these to a repair, whose fill reports how many events they concern.
+        let lacks_versions = is_backdated || coverage == VersionCoverage::Unknown;
         // All values of the lookup share two marks: one for the time of the read, and one from the inputs of its key.
         let time_mark = if step == LookupStep::Later || (lacks_versions && self.is_live) {
             Some(LookupMark::Later)
@@ -377,7 +378,7 @@ impl LookupEvaluator {
             is_rounded.then_some(LookupMark::Rounded)
         } else {
             // A repair would only repeat this fill, so use a mark that requests none.
-            (is_rounded || is_out_of_range || is_backdated || lacks_versions).then_some(LookupMark::Inexact)
+            (is_rounded || is_out_of_range || lacks_versions).then_some(LookupMark::Inexact)
         };
         let shared_mark = time_mark.max(flagged_mark(event, needs.iter().copied()));
         Self::store_readings(event, view, readings, is_miss, shared_mark);
@@ -416,16 +417,15 @@ impl LookupEvaluator {
     /// topic no longer contained.
     fn step_after_miss(&self, lookup: usize, view: &LookedUpView, step: LookupStep, may_lack_row: bool) -> LookupStep {
         let plan = &self.derived.lookups[lookup];
-        let reads_present_row = view.arrival == ArrivalRule::SelectsRow && self.is_live;
+        let reads_present_row = view.arrival == ArrivalRule::SelectsRow
+            && self.is_live
+            && plan.wait > Span(0)
+            && !enabled(Mutation::L9NoLastRead);
         match step {
             LookupStep::AtEvent if plan.wait > Span(0) => LookupStep::AfterWait,
-            // The live loader leaves backdating to a repair, whose fill reports how many events it concerns.
-            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row => match (plan.backdate, self.is_live) {
-                (true, true) => LookupStep::Later,
-                (true, false) => LookupStep::FirstLoad,
-                (false, _) => LookupStep::Done,
-            },
-            LookupStep::AfterWait if reads_present_row && !enabled(Mutation::L9NoLastRead) => LookupStep::PresentRow,
+            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row && plan.backdate => LookupStep::FirstLoad,
+            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row => LookupStep::Done,
+            LookupStep::AfterWait | LookupStep::FirstLoad if reads_present_row => LookupStep::PresentRow,
             _ => LookupStep::Done,
         }
     }

@@ -335,7 +335,7 @@ fn show_views(state: &GetStatusResponse) {
     if !state.sources_needing_upgrade.is_empty() {
         let names = state.sources_needing_upgrade.join("`, `");
         say!(
-            "lookups and change data capture in `{names}` can give wrong values without a flag at this format level; run `featuregrid upgrade`, and follow the upgrade guide"
+            "lookups, erasures and change data capture in `{names}` can give wrong values without a flag at this format level; run `featuregrid upgrade`, and follow the upgrade guide"
         );
     }
     if let Some(status) = &state.backfill {

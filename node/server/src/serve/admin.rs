@@ -164,9 +164,13 @@ async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), 
 
 /// The sources that still behave as in release 0.3, because their corrections need a higher format level.
 fn sources_needing_upgrade(plan: &Plan) -> Vec<String> {
+    let has_erasures = !plan.erasures.all().is_empty();
     let older =
         plan.sources.iter().filter(|source| !source.past.is_pending && source.level < FormatLevel::LOOKUP_CUTOFFS);
-    let affected = older.filter(|source| source.has_segments() && source.files().is_none());
+    let affected = older.filter(|source| {
+        let may_evade_erasure = source.event_id.is_some() || !source.before_images().is_empty();
+        source.files().is_none() && (source.has_segments() || (has_erasures && may_evade_erasure))
+    });
     affected.map(|source| source.name.clone()).collect()
 }
 

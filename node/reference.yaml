@@ -184,7 +184,7 @@ backfill:
 
   # The average number of repairs that the cluster may run in a day. Up to 8 are saved up. A long repair uses one for every 15
   # minutes.
-  # Range: 1 to 1000000. Default: 4.
+  # Range: 1 to 1000000. Default: 4. Flag: --repairs-per-day.
   repairs_per_day: 4
 
 serve:

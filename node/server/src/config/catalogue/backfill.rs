@@ -40,6 +40,11 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         meaning: "The average number of repairs that the cluster may run in a day. Up to 8 are saved up. A long repair \
             uses one for every 15 minutes.",
         range: "1 to 1000000",
-        flag: None,
+        flag: Some(SettingFlag {
+            name: "--repairs-per-day",
+            value_name: "COUNT",
+            group: FlagGroup::Serve,
+            help: "The average number of repairs that the cluster may run in a day",
+        }),
     },
 ];

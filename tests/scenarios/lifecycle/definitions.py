@@ -5,6 +5,7 @@ import json
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from .checkouts.definitions import CheckoutLookups, add_checkouts
 from .lookups.definitions import add_derived_source
 from .orders.definitions import add_orders
 from .tables.definitions import ENTITY, KEY
@@ -145,6 +146,7 @@ class Definitions:
     lookups: dict = field(default_factory=dict)
     order_views: dict = field(default_factory=dict)
     has_order_records: bool = False
+    checkouts: CheckoutLookups | None = None
     sink_files_every: str = "1m"
 
     def join_keys(self):
@@ -175,6 +177,7 @@ class Definitions:
             document["tables"] = {name: table.document(topic) for name, table in self.tables.items()}
         add_derived_source(document, self, SOURCE)
         add_orders(document, self)
+        add_checkouts(document, self)
         sinks = {name: sink.document(self.sink_files_every) for name, sink in self.sinks.items()}
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 

@@ -7,6 +7,7 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_s
 
 from .actions import (
     ACTIONS,
+    BESIDE_CHECKOUTS,
     BESIDE_CLIENTS,
     BESIDE_ERASED_EVENTS,
     BESIDE_ERASED_LOOKUPS,
@@ -14,6 +15,7 @@ from .actions import (
     BESIDE_ERASED_ROWS,
     BESIDE_ERASURES,
     BESIDE_ORDERS,
+    CHECKOUT_ACTIONS,
     CLIENT_ACTIONS,
     ERASURE_ACTIONS,
     LOOKUP_ACTIONS,
@@ -22,15 +24,18 @@ from .actions import (
     AddOrders,
     AddTable,
     Apply,
+    CheckOut,
     CopyStore,
     Erase,
     EraseDuringBackfill,
     Late,
     OnTime,
     PushRows,
+    SetCheckoutLookup,
     SetLookup,
     WriteOrders,
 )
+from .actions.checkouts import AddCheckouts
 from .actions.clients import ClientRead
 from .actions.janitor import AgeStore, AwaitJanitor, ForgetNode, KeepLog
 
@@ -81,6 +86,39 @@ class WithChanges(LifeCycle):
     """About three of four steps are actions on orders, which are rows that change."""
 
     checks_views = False
+
+
+class WithCheckouts(LifeCycle):
+    """A derived source looks up orders while they change. Each seed has one of three beginnings."""
+
+    first_steps = (*LifeCycle.first_steps, AddCheckouts())
+    checks_views = False
+    checks_tables = False
+
+    @classmethod
+    def of_seed(cls, number):
+        return (WithCheckouts, WithWaitingCheckouts, WithCheckoutsBeforeTable)[number % 3]
+
+    @staticmethod
+    def completed(steps):
+        """With lookups that no fill has replaced before the last refill."""
+        return [*steps, CheckOut(keys="123", before="all")]
+
+
+class WithWaitingCheckouts(WithCheckouts):
+    first_steps = (*LifeCycle.first_steps, AddCheckouts(waits=True))
+
+
+class WithCheckoutsBeforeTable(WithCheckouts):
+    """The first load of the table must copy the versions that the earlier checkouts need."""
+
+    first_steps = (
+        *LifeCycle.first_steps,
+        AddCheckouts(has_table=False),
+        CheckOut(keys="1212", before="TOAST", after="all"),
+        CheckOut(keys="345", after="tombstone"),
+        SetCheckoutLookup(name="order"),
+    )
 
 
 class WithClients(LifeCycle):
@@ -186,6 +224,10 @@ for machine_class in (ErasingEvents, ErasingRows, ErasingOrders, ErasingLookups)
     erasing = [action for action in ERASURE_ACTIONS for _ in range(action.weight)]
     for number, action in enumerate([*machine_class.actions, *erasing, *BESIDE_ERASURES]):
         add_rule(machine_class, action, f"{action.__name__}_{number}")
+
+of_checkouts = [action for action in CHECKOUT_ACTIONS for _ in range(action.weight)]
+for number, action in enumerate([*of_checkouts, *BESIDE_CHECKOUTS]):
+    add_rule(WithCheckouts, action, f"{action.__name__}_{number}")
 
 for number, action in enumerate([*CLIENT_ACTIONS, *BESIDE_CLIENTS]):
     add_rule(WithClients, action, f"{action.__name__}_{number}")

@@ -8,11 +8,13 @@ import traceback
 from collections import Counter
 
 from .actions.action import Action
+from .actions.checkouts import refill_checkouts
 from .actions.lookups import Refill
+from .checkouts.checks import check_checkout_refill, check_checkouts
 from .checks import check_definitions, check_reads, view_checks
 from .definitions import MINUTE
 from .erasures import check_erasures
-from .lookups.checks import check_derived_source
+from .lookups.checks import check_derived_refill, check_derived_source
 from .orders.checks import order_checks
 from .tables.checks import check_table_reads, table_checks
 from .world import Fault, World
@@ -99,6 +101,7 @@ def take(world, step):
 def checks(world, turn, of_views=True, of_tables=True, of_orders=True):
     views = [lambda: check_reads(world), *(view_checks(world, turn) if of_views else [])]
     views.append(lambda: check_derived_source(world, with_training=of_views))
+    views.append(lambda: check_checkouts(world, with_training=of_orders))
     tables = [lambda: check_table_reads(world), *(table_checks(world) if of_tables else [])]
     return [*tables, *order_checks(world, with_history=of_orders), *views]
 
@@ -120,15 +123,22 @@ def restore(world):
     deployment.transcript.append("## the end: new nodes")
     deployment.stop(kill=True, everywhere=True)
     deployment.replace_data_folders()
-    with world.repairing() if world.lookups else contextlib.nullcontext():
+    with world.repairing() if world.derived_sources() else contextlib.nullcontext():
         deployment.start()
 
 
 def refill(world):
-    """A refill sees every record, so the model allows only one value for each lookup."""
+    """Refills each derived source, and compares each unflagged lookup before and after that."""
+
+    def refill_priced():
+        world.deployment.transcript.append("## the end: a refill of the checkouts")
+        refill_checkouts(world)
+        world.await_completion()
+
     if world.lookups:
-        take(world, Refill())
-        check(world, [lambda: check_derived_source(world, with_training=True)])
+        check(world, [lambda: check_derived_refill(world, lambda: take(world, Refill()))])
+    if world.checkouts.lookups:
+        check(world, [lambda: check_checkout_refill(world, refill_priced)])
 
 
 def problems(deployment):

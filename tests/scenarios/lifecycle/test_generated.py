@@ -49,11 +49,22 @@ from .actions import (
     UsageAfterRestart,
     WriteOrders,
 )
-from .generator import Mixed, MostlyTables, WithChanges, WithClients, WithErasures, WithJanitor, WithLookups, generate
+from .checkouts.checks import KINDS
+from .generator import (
+    Mixed,
+    MostlyTables,
+    WithChanges,
+    WithCheckouts,
+    WithClients,
+    WithErasures,
+    WithJanitor,
+    WithLookups,
+    generate,
+)
 from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
-SHORT_STEPS = {WithErasures: 15, WithClients: 12, WithJanitor: 10}
+SHORT_STEPS = {WithCheckouts: 14, WithErasures: 15, WithClients: 12, WithJanitor: 10}
 
 
 @pytest.mark.quick
@@ -80,6 +91,13 @@ def test_lookups_outlast_each_change(request, form):
     others = [CrashWithLookups(during=Refill(), millis=120), RemoveLookup(), RemoveLookup(), OnTime(), SetLookup()]
     outcome = request.getfixturevalue(form).run([OnTime(count=4), *marks, *fills, *others])
     assert not outcome.fault, outcome
+
+
+@pytest.mark.parametrize("form, nodes, seeds", [("one_node", 1, range(1000, 1003)), ("three_nodes", 3, [1001])])
+def test_lookups_of_orders_are_equal_after_a_refill(request, form, nodes, seeds):
+    counts = run_seeds(request.getfixturevalue(form), seeds, length=10, nodes=nodes, width=3, machine=WithCheckouts)
+    for kind in KINDS.values():
+        assert counts[f"lookup of {kind}: equal after the refill, from the loader, of rows that changed later"]
 
 
 def test_life_cycles_of_changing_rows(one_node):
@@ -154,10 +172,12 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
         pytest.param("one_node", 1, MostlyTables, "0..300", 4, id="tables"),
         pytest.param("one_node", 1, WithLookups, "0..300", 4, id="derived"),
         pytest.param("one_node", 1, WithChanges, "0..300", 4, id="changes"),
+        pytest.param("one_node", 1, WithCheckouts, "0..100", 4, id="checkouts"),
         pytest.param("one_node", 1, WithErasures, "0..300", 6, id="erasure"),
         pytest.param("one_node", 1, WithJanitor, "0..100", 6, id="janitor"),
         pytest.param("one_node", 1, WithClients, "0..100", 4, id="clients"),
         pytest.param("three_nodes", 3, Mixed, "0..10", 2, id="three"),
+        pytest.param("three_nodes", 3, WithCheckouts, "0..10", 2, id="cluster"),
     ],
 )
 def test_soak(request, capsys, form, nodes, machine, seeds, width):

@@ -9,6 +9,8 @@ import grpc
 
 from python_package import import_package
 
+from .checkouts.definitions import PRICED
+from .checkouts.model import Checkouts
 from .definitions import HOUR, USER
 from .deployment import FIRST_RANGES, REPAIR, until
 from .lookups.definitions import DERIVED
@@ -54,6 +56,7 @@ class World:
         self.tables = TableSources(deployment)
         self.lookups = Lookups()
         self.orders = Orders()
+        self.checkouts = Checkouts()
         self.counts = Counter()
         self.replies = []
         # The objects that the janitor may delete by their age.
@@ -89,6 +92,7 @@ class World:
         self.model.apply(definitions, **options)
         self.tables.apply(definitions.tables)
         self.orders.apply(definitions.order_views, self.deployment.now())
+        self.checkouts.apply(definitions)
         if is_refill:
             self.lookups.refill()
         self.lookups.follow(self.model, self.tables, filled)
@@ -96,6 +100,7 @@ class World:
 
     def add_import(self, export, arrival):
         self.model.add_import(export, arrival)
+        self.lookups.may_fill()
         self.lookups.may_rebuild()
 
     def erase(self, join_key, value, time):
@@ -180,23 +185,29 @@ class World:
             backfill.commit()
         return end
 
-    def derived_summary(self):
+    def derived_summary(self, name=DERIVED):
         """When the derived log has all records of its parent."""
         self.deployment.call("GetDigest", at_log_end=True)
-        return next(it.derived for it in self.deployment.call("ListTables").tables if it.name == DERIVED)
+        return next(it.derived for it in self.deployment.call("ListTables").tables if it.name == name)
+
+    def derived_sources(self):
+        return [DERIVED] * bool(self.lookups) + [PRICED] * bool(self.checkouts.lookups)
+
+    def derived_summaries(self):
+        return map(self.derived_summary, self.derived_sources())
 
     def await_completion(self):
         """The events that have arrived during a change are repaired after it, also while repairs are off."""
-        if self.lookups:
-            until("a repair has completed the change", lambda: not self.derived_summary().completes_change)
+        until(
+            "a repair has completed the change", lambda: not any(it.completes_change for it in self.derived_summaries())
+        )
 
     @contextlib.contextmanager
     def repairing(self):
         """The nodes that start in the block repair lookups. It ends when none needs that."""
         self.deployment.settings[REPAIR] = "1s"
         yield
-        if self.lookups:
-            until("the lookups are repaired", lambda: not self.derived_summary().needs_repair)
+        until("the lookups are repaired", lambda: not any(it.needs_repair for it in self.derived_summaries()))
         self.lookups.may_rebuild()
         self.deployment.settings[REPAIR] = "off"
 

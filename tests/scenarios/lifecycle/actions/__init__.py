@@ -1,6 +1,7 @@
 """What a user does. To add an action, write a subclass of `Action` in one of these modules, and list it here."""
 
 from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
+from .checkouts import CheckOut, CheckoutBurst, RefillCheckouts, RemoveCheckoutLookup, SetCheckoutLookup
 from .clients import ClientPush, CrashWithClient
 from .damage import Damage
 from .erasures import CrashAtErasure, CrashWithErasure, Erase, EraseDuringBackfill, VerifyErasures
@@ -8,24 +9,28 @@ from .events import Invalid, Late, Midnight, OnTime, PushMany, Repeat, Replay, R
 from .lookups import Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Evict, KeepHistory, LaggingPartition, Restart, Restore, Split
 from .order_changes import AddOrders, CancelOrderChange, ChangeOrderViews, RefusedForOrders, RemoveOrders
-from .order_rows import CompareOrders, DeleteOrders, RepeatOrders, SpoilOrders, WriteOrders
+from .order_rows import CompareOrders, CompleteOrders, DeleteOrders, RepeatOrders, SpoilOrders, WriteOrders
 from .overlaps import (
     Crash,
     CrashAtSegment,
+    CrashWithCheckouts,
     CrashWithLookups,
     CrashWithOrders,
     CrashWithTable,
     Detach,
+    DetachCheckouts,
     DetachLookups,
     DetachOrders,
     DetachTable,
     LoadDuringBackfill,
     Overload,
     Panic,
+    PanicWithCheckouts,
     PanicWithLookups,
     PanicWithOrders,
     PanicWithTable,
     Repair,
+    RepairCheckouts,
 )
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
@@ -60,6 +65,15 @@ BESIDE_ERASED_EVENTS = (*[Import] * 4, *[Apply, Rebuild, Late, Replay] * 2, OnTi
 BESIDE_ERASED_ROWS = (*[WriteFile, SyncTable, PushRows, ChangeTable] * 2, AddTable, RenameTable, RemoveTable)
 BESIDE_ERASED_ORDERS = (*[WriteOrders, CompareOrders, ChangeOrderViews] * 2, SpoilOrders, DeleteOrders, RemoveOrders)
 BESIDE_ERASED_LOOKUPS = (*[SetLookup, Refill, Import] * 2, OnTime, Late, Replay, RemoveLookup, Repair)
+# They are not among `ACTIONS`, because the model of checkouts has neither erasures nor a trimmed history.
+CHECKOUT_ACTIONS = (
+    *(CheckOut, CheckoutBurst, SetCheckoutLookup, RemoveCheckoutLookup, RefillCheckouts),
+    *(CrashWithCheckouts, PanicWithCheckouts, DetachCheckouts, RepairCheckouts),
+)
+BESIDE_CHECKOUTS = (
+    *(WriteOrders, SpoilOrders, DeleteOrders, RepeatOrders, CompareOrders, CompleteOrders),
+    *(ChangeOrderViews, RemoveOrders, Midnight, Midnight, Restart, Restore, Split, Evict, CopyStore),
+)
 # They are not among `ACTIONS`, so that other sequences need neither Go nor Java.
 CLIENT_ACTIONS = (*[ClientPush] * 4, *[CrashWithClient] * 2)
 BESIDE_CLIENTS = (*[Apply] * 4, Import, Rebuild, Replay, Midnight, Restart, Restore, Split, Evict, CopyStore, Crash)

@@ -78,3 +78,14 @@ class CompareOrders(OrderAction):
             send(world, key, new_order(world))
         if (summary := load(world, **{self.flag: True})) and not self.keys:
             require(summary.last_load.changed == summary.last_load.deleted == 0, "orders: comparison differs", summary)
+
+
+class CompleteOrders(OrderAction):
+    """A snapshot, and `tables sync --accept --complete`. The topic has lost no record, so no value or flag changes."""
+
+    def needs(self):
+        return [("tables sync", "--complete")]
+
+    def run_on(self, world, views):
+        RepeatOrders().run_on(world, views)
+        load(world, accept=True, complete=True)

@@ -12,6 +12,7 @@ from ..model import USERS
 from ..world import require
 from .action import Action, action_among, choice
 from .changes import Apply, Cancel, Import, Rebuild
+from .checkouts import CheckOut, CheckoutBurst, RefillCheckouts, SetCheckoutLookup
 from .events import Late, OnTime, PushMany, Replay
 from .lookups import LookupAction, Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Split
@@ -176,7 +177,7 @@ class Repair(LookupAction):
     during: Action = action_among(OnTime, Replay, Import, Apply, Split, SetLookup, Crash)
 
     def run(self, world):
-        world.counts["repair that is due"] += bool(world.lookups and world.derived_summary().needs_repair)
+        world.counts["repair that is due"] += any(it.needs_repair for it in world.derived_summaries())
         with world.repairing():
             world.restart()
             self.during.run(world)
@@ -239,3 +240,28 @@ class DetachOrders(Detach):
     weight = 2
     change: Action = action_among(*[ChangeOrderViews] * 4, AddOrders, RemoveOrders, Import, Rebuild)
     then: Action = action_among(*ORDER_ROWS, Cancel)
+
+
+class CrashWithCheckouts(Crash):
+    """The node is killed between checkouts and the changes of their orders, or during a fill."""
+
+    during: Action = action_among(CheckOut, CheckOut, CheckoutBurst, SetCheckoutLookup, RefillCheckouts)
+
+
+class PanicWithCheckouts(Panic):
+    """A task panics that loads checkouts, or what they look up."""
+
+    task: str = choice("derived_loader", "derived_sources", "table_loader", "table_log", "backfills")
+    during: Action = action_among(CheckOut, CheckOut, RefillCheckouts)
+
+
+class DetachCheckouts(Detach):
+    """Checkouts arrive and orders change during a fill, or during a backfill of other views of orders."""
+
+    weight = 2
+    change: Action = action_among(SetCheckoutLookup, RefillCheckouts, RefillCheckouts, ChangeOrderViews)
+    then: Action = action_among(CheckOut, CheckOut, CheckOut, WriteOrders, Cancel)
+
+
+class RepairCheckouts(Repair):
+    during: Action = action_among(CheckOut, WriteOrders, Split)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from ..definitions import original, renamed
 from ..deployment import until
+from ..lookups.definitions import TableLookup
 from ..tables.definitions import KEYS, KINDS, Table
 from ..tables.reads import check_refusal, check_rows, lacks_marker, summary_of, sync
 from ..tables.refusals import in_order
@@ -64,6 +65,7 @@ def apply_table(world, name, table, *flags, without=None):
         done = world.command("apply", file, *(flag for flag in flags if flag != "--detach"))
         check_refusal(world, "apply of a table", said(done) if done.returncode else None, loaded)
     else:
+        world.lookups.may_fill(TableLookup)
         apply(world, definitions, *flags)
     if name in world.tables.loaded and not world.backfill:
         if world.await_recovery:

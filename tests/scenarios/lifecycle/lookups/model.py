@@ -1,4 +1,8 @@
-"""The values that each event may have looked up. Right after a fill, it has only one."""
+"""The value that each event has looked up.
+
+A lookup has one possible value, unless a record with an earlier date has arrived after its event. Such a record counts
+if the lookup was computed after it. The first unflagged value that the cluster shows decides that until the next fill.
+"""
 
 import contextlib
 from dataclasses import dataclass, field, replace
@@ -10,6 +14,8 @@ from .definitions import KINDS, WINDOW, ViewLookup, derived_views, in_force, loo
 
 @dataclass(frozen=True)
 class Band:
+    """The two ends of an unflagged feature differ only for erased records that a rebuild may have dropped."""
+
     least: float
     most: float
 
@@ -29,8 +35,13 @@ class Recorded:
     filled: int
     # The states of the table since then, by the last arrival at which each may have been in force.
     tables: dict = field(default_factory=dict)
+    # By event, the unflagged value that the cluster has shown since a fill could last change it.
+    shown: dict = field(default_factory=dict)
 
     def values(self, event, arrival, model):
+        return {self.shown[event]} if event in self.shown else self.possible(event, arrival, model)
+
+    def possible(self, event, arrival, model):
         return (
             self.of_view(event, arrival, model)
             if isinstance(self.lookup, ViewLookup)
@@ -38,15 +49,16 @@ class Recorded:
         )
 
     def of_view(self, event, arrival, model):
-        """Band: an earlier event that arrives later counts if the loader or a fill comes after it. An import always does."""
+        """Earlier events that arrive later count in their order, up to the lookup. An import always counts."""
         feature, user = self.lookup.feature, self.lookup.user or event.user
         start, imported = feature.start(event.time), set(model.imported())
         earlier = {it: at for it, at in model.events() if it.user == user and start <= it.time < event.time}
         certain = [it for it, at in earlier.items() if at < max(arrival, self.filled) or it in imported]
-        return {feature.value([it.amount for it in events]) for events in (certain, earlier)}
+        later = sorted(earlier.keys() - certain, key=earlier.get)
+        return {feature.value([it.amount for it in certain + later[:count]]) for count in range(len(later) + 1)}
 
     def of_table(self, event, arrival):
-        """Band: a row that is corrected later counts if a fill computes the lookup again."""
+        """A row that is corrected later counts if a fill computes the lookup again. `inf` stands for any value."""
         _, key = self.lookup.key_for(event)
         states = [loaded for until, loaded in self.tables.items() if until >= arrival]
         if any(key in loaded.doubtful_keys for loaded in states):
@@ -112,6 +124,12 @@ class Lookups(dict):
     def refill(self):
         self.clear()
         self.kept = []
+
+    def may_fill(self, kind=object):
+        """An import, or a change of a table, may compute the lookups of this kind again."""
+        for recorded in self.values():
+            if isinstance(recorded.lookup, kind):
+                recorded.shown.clear()
 
     def may_rebuild(self):
         """Band: the model does not know which views the end of a fill or of a repair rebuilds."""

@@ -6,7 +6,7 @@ ORDERS = "orders"
 # An event source over the same topic. It takes the records that `push` refuses as orders, and those from while there
 # is no source of orders. Without Kafka, nothing else can append them.
 RECORDS = "records"
-MAX_SKEW_SECONDS = 300
+MAX_SKEW_SECONDS = SLACK_SECONDS = 300
 # The values of each join key.
 PARTIES = {"customer": ("c1", "c2", "c3"), "merchant": ("m1", "m2", "m3")}
 

@@ -5,6 +5,7 @@ Times are those of the nodes' clock, because it dates the versions.
 
 import json
 from dataclasses import asdict, dataclass, field, replace
+from math import inf
 
 from ..definitions import NEVER
 from ..deployment import iso
@@ -73,6 +74,8 @@ class OrderRead:
 class Orders:
     # The id and the order of each record of the topic. None is a deletion.
     records: list = field(default_factory=list)
+    # The payload of each record as it was sent, and a time between its timestamp and that of the next record.
+    sent: list = field(default_factory=list)
     # The orders of the records without an id. They count nowhere, but are stored.
     keyless: list = field(default_factory=list)
     # The rows after the first load and after each later record. It is empty while there is no source.
@@ -83,8 +86,9 @@ class Orders:
     # The newest time of any order that may have counted. A read that is not after it may be rounded.
     newest: float = NEVER
 
-    def in_topic(self):
-        return {key: order for key, order in dict(self.records).items() if order}
+    def in_topic(self, until=inf):
+        records = (record for record, (_, time) in zip(self.records, self.sent, strict=True) if time <= until)
+        return {key: order for key, order in dict(records).items() if order}
 
     def stored(self):
         return [order for _, order in self.records if order] + self.keyless
@@ -92,8 +96,9 @@ class Orders:
     def current(self, time):
         return CurrentRows(time, self.versions[-1].orders)
 
-    def append(self, key, order, now):
+    def append(self, key, order, text, now):
         self.records.append((key, order))
+        self.sent.append((text, now))
         if self.versions:
             self.load(self.versions[-1].orders | {key: order}, now)
         elif order and order.is_dated_for(now):

@@ -16,6 +16,8 @@ AGES = (MINUTE, 3 * HOUR, 2 * DAY, 20 * MINUTE, 20 * DAY, 400 * DAY, -2 * MINUTE
 # Far from every noon, so that it does not matter when within a step the order is loaded.
 FUTURE_SECONDS = 12 * HOUR
 DELETION = json.dumps({"op": "d"})
+# What Debezium sends for a large value that an update has not changed.
+TOAST_PLACEHOLDER = "__debezium_unavailable_value"
 # The timestamps of records are whole milliseconds.
 TICK_SECONDS = 0.002
 
@@ -59,14 +61,24 @@ def append(world, key, text, may_be_refused):
     return definitions.has_order_records
 
 
-def send(world, key, order, is_tombstone=False):
+def send(world, key, order, is_tombstone=False, text=None):
     """None deletes the order. The model's time of the version is before the timestamp of any later record."""
-    text = order.payload() if order else None if is_tombstone else DELETION
+    text = text or (order.payload() if order else None if is_tombstone else DELETION)
     is_flawed = bool(order) and not order.is_flawless(world.deployment.now())
     sleep(TICK_SECONDS)
     if append(world, key, text, may_be_refused=is_flawed):
-        world.orders.append(key, order, world.deployment.now())
+        world.orders.append(key, order, text, world.deployment.now())
         world.counts[f"order that is {'flawed' if is_flawed else 'written' if order else 'deleted'}"] += 1
+
+
+def send_without_amount(world, key, order):
+    """The amount is unchanged, so the record has a placeholder instead. That needs a previous version that was loaded."""
+    orders, now = world.orders, world.deployment.now()
+    previous = orders.in_topic().get(key)
+    if not previous or not previous.is_flawless(now) or key in orders.undated:
+        return send(world, key, order)
+    world.counts["order with a TOAST placeholder"] += 1
+    send(world, key, order, text=replace(order, amount=TOAST_PLACEHOLDER).payload())
 
 
 def insert(world, keys):

@@ -33,7 +33,8 @@ pub struct MeasureAccumulator {
     /// The last row in the same order.
     pub last_row: Option<PositionedNumber>,
     /// Sum of the rows' exponential decay weights. Time is divided into periods of one half-life, and a weight is
-    /// relative to the start of its row's period.
+    /// relative to the start of its row's period. A tile lies within one period, and `decay` rescales the sums when it
+    /// combines periods.
     pub weights: I256,
     /// Weighted sum of the numbers.
     pub weighted: I256,

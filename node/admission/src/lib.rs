@@ -7,7 +7,9 @@
 //! |---|---|---|---|
 //! | a slot | its first byte | its reply is built | it is refused at once |
 //! | a turn | before it is decoded | its reply is built, or it waits for offsets or another node | it waits |
-//! | memory | before it reaches a shard | its client has received the reply, except while it waits long | it returns its turn, and waits |
+//! | memory | before it reaches a shard | its client has received the reply | it returns its turn, and waits |
+//!
+//! A read that waits long for offsets or for another node returns its memory too, and reserves it again afterwards.
 //!
 //! No read waits for more than two thirds of its timeout. Each of the three resources is a `pool`, which wraps a pure
 //! `queue` and is sized by `limits`. `body` sends a reply, and `unsent` drops the replies of a client that does not

@@ -228,7 +228,7 @@ pub struct Node {
     /// The tasks that start new work, which are stopped first.
     first_tasks: Vec<TaskHandle>,
     _tasks: Vec<TaskHandle>,
-    /// Dropped last: the lease must outlive all work that depends on it.
+    /// Dropped after all tasks: the lease must outlive all work that depends on it.
     ownership_task: Option<OwnershipTask>,
     _data: Arc<DataDir>,
 }
@@ -283,7 +283,8 @@ impl Node {
         }
 
         // The offsets that all replicas have reached. `fed` returns the ranges that the log readers supply.
-        let reached = offsets(&common(self.router.positions(&replicas.fed(), &OffsetVector::default()).await.values()));
+        let positions_by_range = self.router.positions(&replicas.fed(), &OffsetVector::default()).await;
+        let reached = offsets(&common(positions_by_range.values()));
         let plan = self.router.plan();
         plan.views.iter().all(|view| self.progress.staleness(view.source, &reached).is_some_and(|age| age <= max))
     }
@@ -340,9 +341,9 @@ impl Node {
         self.sinks.flush().await;
         if may_write {
             tokio::join!(self.health.flush(), self.usage.flush());
-            // The event history records when each event was applied. A node that started later cannot know these times,
-            // and in a rolling restart all other nodes may have started later. So wait until the history contains such
-            // events.
+            // The event history records when each event was applied. Only a node that was running then knows that time,
+            // and in a rolling restart this node may be the last one. So wait until its writers have stored the events
+            // whose times the other nodes lack.
             wait_for_stop(|| {
                 !self.history_writer.iter().chain(&self.table_history).any(HistoryWriter::is_handing_over)
             })

@@ -121,8 +121,8 @@ impl NodeSinks {
         let NodeServices { progress, plans, .. } = &*self.context.services;
         let mut statuses = self.engine.lock().statuses(&self.context.gate.feed.lock());
         let plan = plans.latest();
-        // Forget the sinks that can no longer wait for a table. `tokens` is set if a sink reads a table or a joined
-        // view.
+        // Forget the sinks that can no longer wait for a table. Only a sink that reads a table or a joined view has the
+        // column `tokens`.
         self.context.loading.lock().retain(|name, _| plan.sink(name).is_some_and(|sink| sink.tokens.is_some()));
 
         for status in statuses.iter_mut().filter(|status| status.ranges > 0) {
@@ -135,7 +135,8 @@ impl NodeSinks {
     }
 
     /// Answers a status query. The query may also request a *resend*, in which a sink sends all its entities again.
-    /// Such requests are stored too, and each query wakes the task that polls for them.
+    /// From format level 3 on, `store_resend` writes such a request to the object store instead. Each query wakes the task
+    /// that polls for stored requests, so that the operator who waits for one sees it start at once.
     pub(crate) fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.resends.queried.notify_one();
         if let Some(sink) = &query.resend {

@@ -1,4 +1,5 @@
-//! Features as their author wrote them, for people to read. A plan has only their compiled form.
+//! Features as their author wrote them, for people to read. A plan has only their compiled form. The health
+//! profiles identify a feature by a hash of these texts, so even a cosmetic change starts new profiles.
 //!
 //! A result is one named output of a feature: `spend` with `windows: [5m, 1h]` has the results `spend_5m` and
 //! `spend_1h`.

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::decode::{DecodedField, follow_json, quote_non_finite};
+use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::plan::{RecordFormat, RecordPart};
 use serde_json::value::RawValue;
@@ -19,7 +19,7 @@ use super::feed::EventFeed;
 use super::log_record::{FileRecord, LogColumn};
 use super::member_warnings::MemberWarnings;
 use super::visitor::{RecordVisitor, RowOfBlock};
-use crate::input::cell::TableCell;
+use crate::input::cell::{TableCell, repaired};
 use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
 
 pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
@@ -29,8 +29,8 @@ const KCAT_TIMESTAMP: &str = "ts";
 
 pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
     let Some((first_line, first_text)) = rows.next().transpose()? else { return Ok(()) };
-    let repaired = quote_non_finite(&first_text);
-    let first_members = members(repaired.as_deref().unwrap_or(&first_text)).unwrap_or_default();
+    let first_json = repaired(&first_text);
+    let first_members = members(&first_json).unwrap_or_default();
     let has_log_records = is_log_record(&file, &first_text);
     // An array of payloads is treated like a CSV file: its rows have no order of arrival, and names match loosely.
     let is_tabular = rows.layout == JsonLayout::Array && !has_log_records;
@@ -197,8 +197,8 @@ fn payload_record<'t>(text: &'t str, file: &EventFile<'_>) -> anyhow::Result<Fil
         return Ok(record);
     }
 
-    let repaired = quote_non_finite(text);
-    if let Ok(row) = members(repaired.as_deref().unwrap_or(text))
+    let json = repaired(text);
+    if let Ok(row) = members(&json)
         && let Some(time) = member(&row, LogColumn::LogTimestamp.name())
     {
         // `record` cannot borrow from the repaired text.

@@ -1,9 +1,10 @@
 //! Selects the import files, history files and log intervals that are read to explain a feature value. If they exceed
 //! the scan's record limit, the newest records are preferred.
 //!
-//! The value needs the events from `bounds.from` to `bounds.to`. Events arrive out of order, so a partition is read
-//! over a wider interval of its maximum event time: from `skip_before`, which includes events that can make a needed
-//! one a duplicate, to `stop_after`, from which any needed event would be late.
+//! The value needs the events from `bounds.from` to `bounds.to`. A partition's maximum event time only grows with
+//! the offset, so it tells where to start and stop. Reading starts where it reaches `skip_before`, which is early enough
+//! to see the originals of duplicates. Reading stops where it reaches `stop_after`, after which a needed event would
+//! have been rejected as late.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -97,9 +98,9 @@ fn within_limit(
         budget -= records;
 
         // Report a gap if a skipped stretch may affect the value. Import files were selected only if they do.
-        let is_needed =
+        let may_affect_value =
             |stretch: &ScanStretch| stretch.partition.is_import() || stretch.cursors.end.max >= bounds.skip_before();
-        if stretches[..first_selected].iter().any(is_needed) {
+        if stretches[..first_selected].iter().any(may_affect_value) {
             report.gap = Some(limit_reason(bounds));
         }
         stretches.drain(..first_selected);
@@ -214,17 +215,17 @@ impl<'b> BackwardWalk<'b> {
         let HistoryFileMetadata { from, to, is_missing, .. } = *footer;
         // Records after a file boundary are needed unless the events before it are already too new: by their event time
         // (`max`), or by the time at which they became visible (`applied`).
-        let is_needed = |max, applied| max < bounds.stop_after() && applied <= bounds.known_at;
+        let needs_records_after = |max, applied| max < bounds.stop_after() && applied <= bounds.known_at;
         let cursors =
             LogCursor { next: from.next, max: from.max }..LogCursor { next: to.next.min(self.end), max: to.max };
 
         // The log covers any gap between this file and the later stretches.
-        if to.next < self.later.next && is_needed(to.max, to.applied) {
+        if to.next < self.later.next && needs_records_after(to.max, to.applied) {
             self.stretches.push(ScanStretch::log(partition, cursors.end..self.later));
         }
 
         self.later = cursors.start;
-        if is_needed(from.max, from.applied) {
+        if needs_records_after(from.max, from.applied) {
             self.records += cursors.end.next - from.next;
             // A file with `is_missing` is a placeholder without records.
             self.stretches.push(match is_missing {

@@ -12,7 +12,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::TextLocation;
 use crate::plan::{BinaryFormat, MeasureType, Operator, RecordFormat, RowKeyPlan, SourcePlan, Window, WindowShift};
 
-/// An event source over the same topic is no remedy, because replaced and deleted rows would still count in it.
+/// The advice must not suggest an event source over the same topic, which would still count replaced and deleted rows.
 const AS_TABLE: &str = "or compute the value in the database, and load it as a table";
 
 /// Returns `None` if the source has no `row_key`, or after reporting an error.

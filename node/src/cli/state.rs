@@ -16,6 +16,7 @@ use featuregrid_protocol::wire::v1::GetDigestRequest;
 use featuregrid_server::client;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
+use featuregrid_server::node::Node;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
@@ -113,6 +114,12 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     let folder = WorkFolder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
     let node = PreparedNode::new(&config)?.start(folder.path(), OutagePolicy::Fail).await?;
+    let digest = digest_at_log_end(&node, deadline).await;
+    node.stop().await;
+    digest
+}
+
+async fn digest_at_log_end(node: &Node, deadline: Instant) -> anyhow::Result<DigestResult> {
     let plan = node.plans.latest();
     // A derived source extends the events of another source with looked-up values, which depend on the time of the
     // lookup.
@@ -128,8 +135,7 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
         bail!("the log was not read to its end: {}", halted.unwrap_or_else(|| "timeout".to_owned()));
     }
 
-    let digest = digest(&node, deadline).await?;
-    node.stop().await;
+    let digest = digest(node, deadline).await?;
     let offsets = digest.v.0.iter().map(|(partition, next)| (partition.0.to_string(), *next)).collect();
     Ok((digest.sha256, digest.pages, offsets))
 }

@@ -306,7 +306,11 @@ fn scalar<T>(node: &YamlNode, convert: impl Fn(&str) -> Result<T, String>) -> Pa
 }
 
 fn optional<T>(node: Option<&YamlNode>, convert: impl Fn(&str) -> Result<T, String>) -> Parsed<Option<T>> {
-    node.map(|node| scalar(node, convert)).transpose()
+    let unless_token = |text: &str| match text.starts_with(api_token::PREFIX) {
+        true => Err("this is an API token; remove it, and make a new one".to_owned()),
+        false => convert(text),
+    };
+    node.map(|node| scalar(node, unless_token)).transpose()
 }
 
 fn one_of<T: Copy>(node: &YamlNode, what: &str, all: &[T], name: fn(T) -> &'static str) -> Parsed<T> {

@@ -126,7 +126,8 @@ fn encode_list(item_type: ValueType, items: &[Value], out: &mut Vec<u8>) {
             bool::encode_packed(1, &bools, &mut list);
             BOOL
         }
-        ValueType::Int => {
+        // One item beyond 64 bits turns the whole list into doubles.
+        ValueType::Int if items.clone().all(|item| *item == Value::Null || as_i64(item).is_some()) => {
             int64::encode_packed(1, &items.filter_map(as_i64).collect::<Vec<_>>(), &mut list);
             INT64
         }

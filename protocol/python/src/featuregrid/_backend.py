@@ -48,7 +48,7 @@ class Backend(Protocol):
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
     def sync_table(
-        self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
+        self, table: str, compare: bool, accept: bool, prune: bool, complete: bool, context: CallContext
     ) -> Steps[TableLoad]: ...
     def erase(self, keys: ErasureKeys, dry_run: bool, context: CallContext) -> Steps[EraseResult]: ...
     def erase_status(self, context: CallContext) -> Steps[ErasureStatus]: ...
@@ -127,9 +127,9 @@ class ClusterBackend:
         yield from ClusterCall(self._nodes, context, WAIT_DURABLE, request, repeatable=False).run()
 
     def sync_table(
-        self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
+        self, table: str, compare: bool, accept: bool, prune: bool, complete: bool, context: CallContext
     ) -> Steps[TableLoad]:
-        request = SYNC_TABLE.request(table=table, compare=compare, accept=accept, prune=prune)
+        request = SYNC_TABLE.request(table=table, compare=compare, accept=accept, prune=prune, complete=complete)
         reply = yield from ClusterCall(self._nodes, context, SYNC_TABLE, request, repeatable=False).run()
         if prune and not reply.HasField("last_load"):
             raise UnsupportedNode("the node runs a release that cannot prune a table; upgrade the cluster")

@@ -89,10 +89,18 @@ class AsyncClient(ClientBase):
         )
 
     async def sync_table(
-        self, table: str, *, compare: bool = False, accept: bool = False, prune: bool = False, timeout: Duration = 60
+        self,
+        table: str,
+        *,
+        compare: bool = False,
+        accept: bool = False,
+        prune: bool = False,
+        complete: bool = False,
+        timeout: Duration = 60,
     ) -> TableLoad:
         """See `Client.sync_table`."""
-        return await run_async(partial(self._backend.sync_table, table, compare, accept, prune), self._seconds(timeout))
+        call = partial(self._backend.sync_table, table, compare, accept, prune, complete)
+        return await run_async(call, self._seconds(timeout))
 
     async def apply(
         self,

@@ -120,7 +120,14 @@ class Client(ClientBase):
         )
 
     def sync_table(
-        self, table: str, *, compare: bool = False, accept: bool = False, prune: bool = False, timeout: Duration = 60
+        self,
+        table: str,
+        *,
+        compare: bool = False,
+        accept: bool = False,
+        prune: bool = False,
+        complete: bool = False,
+        timeout: Duration = 60,
     ) -> TableLoad:
         """Waits until all nodes serve what the source of a table has now, and returns what the last load has done.
 
@@ -131,9 +138,11 @@ class Client(ClientBase):
             compare: Whether to compare the whole source with the table.
             accept: Whether to compare, and to load a source that is refused as cut off or wrong.
             prune: Whether to withdraw the rows whose file is gone or whose new row is rejected.
+            complete: Whether to end the partial coverage after lost records, because the topic has a new snapshot.
             timeout: Seconds.
         """
-        return run_blocking(partial(self._backend.sync_table, table, compare, accept, prune), self._seconds(timeout))
+        call = partial(self._backend.sync_table, table, compare, accept, prune, complete)
+        return run_blocking(call, self._seconds(timeout))
 
     def apply(
         self,

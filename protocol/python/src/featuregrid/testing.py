@@ -89,7 +89,7 @@ class _FakeBackend:
         yield 0
 
     def sync_table(
-        self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
+        self, table: str, compare: bool, accept: bool, prune: bool, complete: bool, context: CallContext
     ) -> Steps[TableLoad]:
         (yield from self.fetch_catalog(context)).source(table)
         return TableLoad()

@@ -47,3 +47,14 @@ def test_order_of_five_minutes_ago_is_in_the_last_hour(servers, zone, hours):
 def test_setting_without_effect_is_reported(servers, settings, code, message):
     done = featuregrid("validate", definitions(servers, settings), check=False)
     assert done.returncode == code and message in done.stderr
+
+
+@pytest.mark.parametrize("zone", [None, "UTC", "Asia/Tokyo"])
+def test_parquet_times_with_a_zone_get_a_warning(servers, zone):
+    file = definitions(servers, "type: timestamp(ms), zone: Asia/Tokyo, local: true")
+    times = pa.array([NOON], pa.timestamp("ms", zone))
+    after = pa.StructArray.from_arrays([["c1"], ["open"], [1], times], ["customer_id", "status", "total", "created_at"])
+    pq.write_table(pa.table({"order_id": [1], "op": ["c"], "after": after}), export := servers.path("orders.parquet"))
+    spine = servers.write_lines("spine.jsonl", [{"customer_id": "c1", "as_of": "2026-01-15T12:05:00Z"}])
+    done = featuregrid("eval", file, "--events", export, "--spine", spine)
+    assert ("has `local: true`" in done.stderr) == (zone is not None)

@@ -14,21 +14,34 @@ use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_protocol::plan::PathStep;
 use serde::de::IgnoredAny;
 
-use super::columns::{FieldColumn, candidates, holds_path, named_slots};
+use super::columns::{FieldColumn, candidates, holds_path, named_slots, type_at};
 use super::tabular_layout::TableLayout;
 use crate::input::cell::{TableCell, looks_like_json, repaired};
 use crate::input::shapes::SeenShapes;
 use crate::input::{TableBatch, names};
 
-/// A warning for each column that could hold a field which is read from another column.
+/// A warning for each column that could hold a field which is read from another column, and for each one whose times
+/// may be shifted by mistake.
 pub(super) fn header_warnings(layout: &TableLayout<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for ((field, _), place) in named_slots(layout.file.source).zip(&layout.fields) {
         for at in (0..layout.names.len()).filter(|at| competes(layout, *at, field, place)) {
             warnings.push(competition_warning(field, &layout.names[place.column], &layout.names[at]));
         }
+        warnings.extend(zone_warning(layout, field, place));
     }
     warnings
+}
+
+/// An archive of a topic labels the wall-clock times of Debezium as UTC, and so looks like an export of true times.
+fn zone_warning(layout: &TableLayout<'_>, field: &str, place: &FieldColumn<'_>) -> Option<String> {
+    let declared = place.field.rules.zone.filter(|_| place.field.rules.is_local)?;
+    let DataType::Timestamp(_, Some(zone)) = type_at(layout.types.get(place.column)?, place.rest)? else { return None };
+    Some(format!(
+        "column `{}` has times in the zone {zone}, but field `{field}` has `local: true`, so their UTC clock times are read as times in {}; if they are true instants, export them as times of that zone, without an offset",
+        layout.names[place.column],
+        declared.name()
+    ))
 }
 
 /// Whether the column `at` could hold `field`, which is read from `place`.

@@ -69,10 +69,16 @@ pub(super) fn respell_nested(source: &SourcePlan, columns: &mut [String], types:
 
 /// Whether a value of type `kind` certainly has `path`. Only structs declare their members.
 pub(super) fn holds_path(kind: &DataType, path: &[PathStep]) -> bool {
-    let [step, rest @ ..] = path else { return true };
-    let DataType::Struct(fields) = kind else { return false };
-    let Some(name) = step.name() else { return false };
-    fields.iter().any(|field| names::are_alike(field.name(), name) && holds_path(field.data_type(), rest))
+    type_at(kind, path).is_some()
+}
+
+/// The type at `path` inside a value of type `kind`, if structs lead there.
+pub(super) fn type_at<'k>(kind: &'k DataType, path: &[PathStep]) -> Option<&'k DataType> {
+    let [step, rest @ ..] = path else { return Some(kind) };
+    let DataType::Struct(fields) = kind else { return None };
+    let name = step.name()?;
+    let mut members = fields.iter().filter(|field| names::are_alike(field.name(), name));
+    members.find_map(|field| type_at(field.data_type(), rest))
 }
 
 /// What the views need of a field, where that affects how a cell is read.

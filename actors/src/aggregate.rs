@@ -29,7 +29,7 @@ pub use accumulator::{MeasureAccumulator, PositionedNumber};
 pub use answer::{AnswerSpec, default};
 pub(crate) use answer::{answer, basic_answer, compare_with_baseline};
 pub use cells::narrow_bytes;
-pub(crate) use cells::{BasicSlots, CellForm, CellInput, CellShape, CellSpec};
+pub(crate) use cells::{BadRows, BasicSlots, CellForm, CellInput, CellShape, CellSpec};
 pub(crate) use collected::row_value;
 pub(crate) use collection::{
     CollectionItem, CollectionKind, TileCollections, ValueCollection, merge, put_text, take_text,

@@ -44,6 +44,7 @@ pub use fault::FieldFault;
 pub use featuregrid_protocol::frame::DecodedChunk;
 pub use field::DecodedField;
 pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
+pub use json::blank::blank_member;
 pub use json::lenient::{BARE_NAN, quote_non_finite, without_prefix};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};

@@ -132,9 +132,9 @@ fn backfill_target(
         // The newest event that the backfill cannot read, or `Timestamp::MIN` if none is missing.
         let mut newest_missing = request.sources.get(&id).map_or(Timestamp::MIN, |backfill| backfill.newest_missing);
         let is_new_source = served.source(id).is_none();
-        if is_new_source && source.has_row_key() && newest_missing > Timestamp::MIN {
+        if is_new_source && source.has_row_topic() && newest_missing > Timestamp::MIN {
             // Unlike events, these rows can return with a snapshot, so their loss is not a property of the new state.
-            source.past.lost_rows = Some(LostRows::up_to(newest_missing));
+            source.past.lost_rows = Some(LostRows::before_first_load(source, newest_missing));
             newest_missing = Timestamp::MIN;
         }
         let past = &mut source.past;

@@ -12,7 +12,7 @@ mod place;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 
-pub use self::packed::{RESTORED_ROW, pack_value, packed_bytes, row_words, unpack_values};
+pub use self::packed::{RESTORED_ROW, pack_unknown_value, pack_value, packed_bytes, row_words, unpack_values};
 pub use self::place::RowPlace;
 use crate::ids::{Offset, PartitionId};
 use crate::key::KeyHash;

@@ -16,6 +16,7 @@
 //! the lateness check (`admit`).
 
 mod ledger;
+mod rejected_keys;
 mod topic_ledger;
 mod version;
 
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use self::ledger::{
     FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, PreparedErasure, StagedLoad, TableLedger,
 };
+pub use self::rejected_keys::RejectedKeys;
 pub use self::topic_ledger::{AwaitedSnapshot, OrphanedRecords, TopicLedger};
 pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};

@@ -52,12 +52,33 @@ pub(crate) enum CellForm {
     Wide,
 }
 
+/// What a cell's count `bad` means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BadRows {
+    /// The measure only counts events, and the cell has no such count.
+    Impossible,
+    /// The rows whose input value is invalid. They are not included in `n`.
+    Invalid,
+    /// The changing rows that may fail a filter, because Debezium has left out one of its inputs. The measure has no
+    /// value, and `n` includes these rows, so that column 0 still counts all rows of a page.
+    Uncertain,
+}
+
 /// The statistics that a column tracks for its measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CellSpec {
-    /// Whether the measure has an input value. If so, the cell also counts the rows with an invalid one (`bad`).
-    pub(crate) has_value: bool,
+    pub(crate) bad: BadRows,
     pub(crate) keeps: AccumulatorSet,
+}
+
+impl CellSpec {
+    /// Whether a tile with this many rows can have the counts of `cell`.
+    pub(crate) fn fits_rows(self, cell: &MeasureAccumulator, rows: u64) -> bool {
+        match self.bad {
+            BadRows::Impossible | BadRows::Invalid => cell.n.checked_add(cell.bad).is_some_and(|all| all <= rows),
+            BadRows::Uncertain => cell.bad <= cell.n && cell.n <= rows,
+        }
+    }
 }
 
 /// The layout of all columns within a tile, in both forms.
@@ -234,7 +255,8 @@ impl CellShape {
 #[must_use]
 pub fn narrow_bytes(has_value: bool, keeps: AccumulatorSet) -> usize {
     // A count takes half a word, so measure two equal columns, which fill whole words, and halve the result.
-    let two = CellShape::new(vec![CellSpec { has_value, keeps }; 2]);
+    let bad = if has_value { BadRows::Invalid } else { BadRows::Impossible };
+    let two = CellShape::new(vec![CellSpec { bad, keeps }; 2]);
     two.words(CellForm::Narrow) * size_of::<u64>() / 2
 }
 

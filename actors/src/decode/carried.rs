@@ -16,7 +16,7 @@ use featuregrid_protocol::varint::{ByteReader, put};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::field::DecodedField;
-use super::placeholder::UNAVAILABLE;
+use super::placeholder::{UNAVAILABLE, UNCARRIED};
 
 /// Reads and writes the entries of one source.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl CarriedFields {
 
     /// Appends an entry, unless the value is itself unavailable.
     pub(super) fn put(&self, entries: &mut Vec<u8>, slot: FieldSlot, value: &DecodedField<'_>) {
-        if matches!(value, DecodedField::Invalid(text) | DecodedField::Text(text) if text == UNAVAILABLE) {
+        if value.is_uncarried() || matches!(value, DecodedField::Text(text) if text == UNAVAILABLE) {
             return;
         }
         let (tag, bytes) = encode_value(value);
@@ -57,23 +57,23 @@ impl CarriedFields {
         entries.extend(bytes);
     }
 
-    /// Sets the `unavailable` fields from `entries`. A field without an entry gets a value of the wrong type.
+    /// Sets the `unavailable` fields from `entries`. A field without an entry becomes [`UNCARRIED`].
     pub(super) fn apply<'e>(&self, entries: &'e [u8], unavailable: &[FieldSlot], fields: &mut [DecodedField<'e>]) {
         for &slot in unavailable {
             match self.get(entries, slot) {
                 Some(value) => fields[slot] = value,
                 None if fields[slot].is_listed_as_null(&self.fields[slot].1) => {}
-                None => fields[slot] = DecodedField::Invalid(UNAVAILABLE.into()),
+                None => fields[slot] = DecodedField::Invalid(UNCARRIED.into()),
             }
         }
     }
 
-    /// A value from which a table's field decodes to its stored result again. `None` if the field is not a result, or
-    /// if its settings would change every such value.
+    /// A value from which a table's field decodes to its stored result again. `None` if the field is not a result, if
+    /// the result is unknown, or if the field's settings would change every such value.
     pub(super) fn of_result<'v>(
         &self,
         row: &TableRow,
-        results: &'v [Value],
+        results: &'v [Option<Value>],
         slot: FieldSlot,
     ) -> Option<DecodedField<'v>> {
         let (_, field) = &self.fields[slot];
@@ -83,7 +83,7 @@ impl CarriedFields {
         })?;
 
         let is_encoded = field.rules.encoding.is_some_and(|encoding| !encoding.is_uuid());
-        let value = match results.get(at)? {
+        let value = match results.get(at)?.as_ref()? {
             Value::Text(text) if is_encoded => DecodedField::Bytes(text.as_bytes()),
             Value::Timestamp(_) if is_encoded => return None,
             // Neither a unit nor `local` applies to a text with an offset, and no pattern applies to a typed time.

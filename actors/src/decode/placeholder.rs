@@ -14,6 +14,10 @@ use super::record::RawRecord;
 
 pub(super) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
+/// The invalid value of an *uncarried* field: one that is unavailable, and has no previous value. Unlike the placeholder
+/// itself, it occurs only in records that a loader has completed, so older records decode as they always did.
+pub(super) const UNCARRIED: &str = "__debezium_unavailable_value, without a previous value";
+
 /// The placeholder as text: plain, as the bytes of a `bytea` in base64 and in hexadecimal digits, and as a UUID.
 const TEXTS: [&str; 4] = [
     UNAVAILABLE,
@@ -49,6 +53,15 @@ pub fn is_placeholder(value: &DecodedField<'_>) -> bool {
         DecodedField::Bytes(bytes) => *bytes == UNAVAILABLE.as_bytes(),
         DecodedField::Text(text) | DecodedField::Composite(text) => TEXTS.contains(&&**text) || is_collection(text),
         _ => false,
+    }
+}
+
+impl DecodedField<'_> {
+    /// Whether Debezium has left this value out, and the row's previous version could not supply it. Results that
+    /// depend on such a value are flagged, whatever the field's `on_error` is.
+    #[inline]
+    pub(super) fn is_uncarried(&self) -> bool {
+        matches!(self, Self::Invalid(text) if text == UNCARRIED)
     }
 }
 

@@ -5,7 +5,8 @@
 //!
 //! A record matches a view if the view's `where` holds. The view rejects it if a filter field has the wrong type, or if
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
-//! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
+//! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad. A value that Debezium has left
+//! out marks the measures that depend on it in the same way, even if a filter reads it.
 //!
 //! A *slot* is the index of a raw field, and a *cell* is a field converted to the type that an expression needs. The
 //! *canonical key* is the byte encoding of an entity's join keys.
@@ -71,6 +72,13 @@ pub(super) struct ProjectionInput<'a> {
     /// The position of the event in the log.
     pub(super) place: RowPlace,
     pub(super) id: Result<Option<EventId>, WrongType>,
+}
+
+impl ProjectionInput<'_> {
+    /// What happens if the field in `slot` has an unusable value.
+    pub(super) fn error_policy(&self, slot: FieldSlot) -> ErrorPolicy {
+        if self.fields[slot].is_uncarried() { ErrorPolicy::Ignore } else { self.source.fields[slot].rules.on_error }
+    }
 }
 
 /// A compiled view.
@@ -215,18 +223,28 @@ impl ViewProjector {
         faults: &mut FieldFaults,
     ) -> ProjectionOutcome {
         let mut cells = RecordCells::new(&self.inputs, faults);
-        match self.filter.as_ref().map_or(Ok(true), |filter| holds(filter, &self.inputs, &mut cells, event)) {
-            Ok(true) => {}
-            Ok(false) => return ProjectionOutcome::Unmatched,
-            Err(_) => return ProjectionOutcome::Rejected,
+        let mut is_match_uncertain = false;
+        if let Some(filter) = &self.filter {
+            match holds(filter, &self.inputs, &mut cells, event) {
+                Ok(true) => {}
+                Ok(false) => return ProjectionOutcome::Unmatched,
+                Err(_) if filter.needs.has_uncarried_field(&self.inputs, event) => is_match_uncertain = true,
+                Err(_) => return ProjectionOutcome::Rejected,
+            }
         }
 
         if self.encode_key(&mut cells, event).is_err() {
             return ProjectionOutcome::Rejected;
         }
-        let (Ok(id), Ok((present, bad))) = (event.id, self.measure(&mut cells, event)) else {
+        let (Ok(id), Ok((present, mut bad))) = (event.id, self.measure(&mut cells, event)) else {
             return ProjectionOutcome::Rejected;
         };
+        if is_match_uncertain {
+            // The row flags every feature that it may belong to. Bad measures have no values.
+            bad = present;
+            self.row.clear();
+            self.texts.clear();
+        }
 
         let hash = KeyHash::of(&self.key);
         let ProjectionInput { ts, place, .. } = *event;
@@ -272,7 +290,10 @@ impl ViewProjector {
                     Err(wrong) => {
                         wrong.ignore_if_allowed()?;
                         // The event might have passed the filter, so mark the measure's value, if any, as bad.
-                        if measure.value.is_some() {
+                        // Only the counts of changing rows can be bad, and only such rows have uncarried fields.
+                        if measure.value.is_some()
+                            || self.filters[filter].needs.has_uncarried_field(&self.inputs, event)
+                        {
                             present |= 1 << at;
                             bad |= 1 << at;
                         }

@@ -26,6 +26,12 @@ impl RequiredCells {
     pub(super) fn of(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         Self(expression.inputs().into_iter().map(|(slot, of)| inputs.cell(slot, of)).collect())
     }
+
+    /// Whether the expression reads a field that [`DecodedField::is_uncarried`].
+    #[cold]
+    pub(super) fn has_uncarried_field(&self, inputs: &ExpressionInputs, event: &ProjectionInput<'_>) -> bool {
+        self.0.iter().any(|cell| event.fields[inputs.cells()[*cell].0].is_uncarried())
+    }
 }
 
 /// The cells of one record, read as they are needed.
@@ -84,7 +90,7 @@ impl<'r> RecordCells<'r> {
                 self.faults.add(slot, FaultKind::WrongType(of), event.fields);
                 // An error that rejects the record takes precedence over one that may be ignored.
                 if result != Err(WrongType::REJECTS) {
-                    result = Err(WrongType(event.source.fields[slot].rules.on_error));
+                    result = Err(WrongType(event.error_policy(slot)));
                 }
             }
         }

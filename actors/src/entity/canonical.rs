@@ -307,9 +307,8 @@ fn take_cells(
         if column == 0 {
             rows = cell.n;
         }
-        let exceeds_row_count = cell.n.checked_add(cell.bad).is_none_or(|n| n > rows);
         let is_empty_tile = tile.is_some() && rows == 0;
-        if exceeds_row_count || is_empty_tile {
+        if !spec.fits_rows(&cell, rows) || is_empty_tile {
             return Err(CorruptState("the counts of a cell do not match"));
         }
 

@@ -2,7 +2,8 @@
 //! that the column tracks are written.
 //!
 //! ```text
-//! n                (nothing follows where the measure has no value and n is 0)
+//! n                (nothing follows where the measure has no value and n is 0); a count of changing rows adds
+//!                  its uncertain rows times 2^64, of which there are none below format level 5
 //! bad              only if the measure has a value
 //! n = 1            the number, the time, and partition and offset: each only if a tracked statistic needs it
 //! n > 1            sum (signed), squares (high, low), min, max, first, last (signed), first row, last row;
@@ -23,7 +24,7 @@ use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::aggregate::{CellSpec, MeasureAccumulator, PositionedNumber, SumOfSquares};
+use crate::aggregate::{BadRows, CellSpec, MeasureAccumulator, PositionedNumber, SumOfSquares};
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// Accumulators of numbers. For a single row, one number determines them all.
@@ -36,9 +37,13 @@ const TIMES_AND_ROWS: AccumulatorSet = AccumulatorSet::TIMES.and(ROWS);
 
 /// Appends the accumulators that the column tracks.
 pub(super) fn put_cell(tracked: CellSpec, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
-    put(out, cell.n.into());
-    if tracked.has_value {
-        put(out, cell.bad.into());
+    match tracked.bad {
+        BadRows::Impossible => put(out, cell.n.into()),
+        BadRows::Invalid => {
+            put(out, cell.n.into());
+            put(out, cell.bad.into());
+        }
+        BadRows::Uncertain => put(out, u128::from(cell.bad) << 64 | u128::from(cell.n)),
     }
 
     match cell.n {
@@ -136,12 +141,21 @@ fn only_time(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<Timesta
 
 /// Inverse of [`put_cell`].
 pub(super) fn take_cell(
-    CellSpec { has_value, keeps }: CellSpec,
+    CellSpec { bad, keeps }: CellSpec,
     input: &mut ByteReader<'_>,
 ) -> Result<MeasureAccumulator, CorruptState> {
-    let mut cell = MeasureAccumulator { n: input.small()?, ..MeasureAccumulator::default() };
-    if has_value {
-        cell.bad = input.small()?;
+    let mut cell = MeasureAccumulator::default();
+    match bad {
+        BadRows::Impossible => cell.n = input.small()?,
+        BadRows::Invalid => {
+            cell.n = input.small()?;
+            cell.bad = input.small()?;
+        }
+        BadRows::Uncertain => {
+            let counts = input.unsigned()?;
+            cell.n = counts as u64;
+            cell.bad = (counts >> 64) as u64;
+        }
     }
 
     match cell.n {

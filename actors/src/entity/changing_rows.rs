@@ -117,10 +117,10 @@ fn subtract(shape: &CellShape, cells: &[u64], row: &[u64]) -> Option<WideCells> 
         let [all, part] = [cells, row].map(|cells| shape.load(cells, CellForm::Wide, column));
         let left = all.without(&part)?;
         shape.store(&mut rest, CellForm::Wide, column, &left);
-        // A column's valid values (`n`) and invalid ones (`bad`) cannot outnumber the rows. The new row count is in
-        // column 0, which the first iteration has stored.
-        let is_within_row_count = left.n + left.bad <= shape.n(&rest, CellForm::Wide, 0);
-        if !is_within_row_count || !cell::is_possible(shape.cell_spec(column), &left, &mut buffer) {
+        // The new row count is in column 0, which the first iteration has stored.
+        let rows = shape.n(&rest, CellForm::Wide, 0);
+        let spec = shape.cell_spec(column);
+        if !spec.fits_rows(&left, rows) || !cell::is_possible(spec, &left, &mut buffer) {
             return None;
         }
     }

@@ -130,13 +130,14 @@ impl<'a> RawRows<'a> {
         assert!(stride >= if PACKED { PACKED_HEADER_WORDS } else { UNPACKED_HEADER_WORDS }, "a row has a header");
         for (column, input) in self.shape.inputs.iter().enumerate() {
             let mut left = self.words;
+            let skips_bad_rows = input.value.is_some();
             let inputs = std::iter::from_fn(move || {
                 let (words, rest) = left.split_at_checked(stride)?;
                 left = rest;
                 let row = RawRow { words, packed: PACKED };
                 let is_bad = has_bit(row.bad(), column);
                 // `&` and the multiplication avoid branches.
-                let is_taken = (row.present() >> column & 1 == 1) & !is_bad;
+                let is_taken = (row.present() >> column & 1 == 1) & !(is_bad & skips_bad_rows);
                 let number = input.value.map_or(0, |value| row.number(value)) * i64::from(is_taken);
                 let (ts, position) = row.order();
                 Some(CellInput { is_taken, is_bad, number, ts, position })
@@ -186,8 +187,9 @@ pub(crate) struct IncomingRow<'a> {
 pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
     let head = row.head;
     let present = column_mask(shape, head.present) & columns;
-    // A row can be bad only for measures that have a value.
-    let bad = column_mask(shape, head.present & head.bad & shape.value_measures) & columns;
+    // A row can be bad only for measures that have a value, unless it is a changing row.
+    let may_be_bad = if shape.has_retractions { u64::MAX } else { shape.value_measures };
+    let bad = column_mask(shape, head.present & head.bad & may_be_bad) & columns;
 
     // An incoming row contains only its valid numbers, so a number's index is the count of lower bits in this mask.
     // For example, with the mask 0b1101, the measures 0, 2 and 3 have the numbers at the indexes 0, 1 and 2.

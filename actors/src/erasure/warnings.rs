@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{FieldPlan, NamedKey, PathStep, Plan, RecordPart, SourcePlan};
 
@@ -49,6 +50,22 @@ pub fn before_image_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<S
             source.name,
             PathStep::join(&image)
         ));
+    }
+    warnings
+}
+
+/// One warning for each source in which a producer could bring back an event that `erasure` has removed.
+#[must_use]
+pub fn copy_warnings(plan: &Plan, erasure: &Erasure, join_keys: &BTreeSet<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (source, newest) in &erasure.reach.events_ahead {
+        let source = &plan.sources[*source];
+        if source.has_any_key(join_keys) {
+            warnings.push(format!(
+                "source `{}` has events that are dated after this erasure, up to {newest}; if a producer repeats an erased one, rebuilds and training sets count the copy, so erase the keys again after that time",
+                source.name
+            ));
+        }
     }
     warnings
 }

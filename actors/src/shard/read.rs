@@ -255,9 +255,11 @@ impl ShardReader<'_> {
         }
 
         let newest_events = self.fold_entity(range_index, &layout, view_layout, t_max, hash, key);
+        let source = layout.plan.source_of(&layout.plan.views[view]);
         // A table stores versions of a row instead of aggregates.
         if let Some(table) = &layout.shapes[view_layout.ladders.start].table {
-            let read = VersionRead { range: range_index, ladder: view_layout.ladders.start, table, as_of, t_max };
+            let read =
+                VersionRead { range: range_index, ladder: view_layout.ladders.start, table, source, as_of, t_max };
             return Some(self.read_version(read, results, readings));
         }
 
@@ -272,7 +274,6 @@ impl ShardReader<'_> {
             return self.read_replayed(read, results, sent, readings);
         }
 
-        let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, newest_events, source.max_skew);
         // Both times are `None` if they are out of range.
         let evaluation_time =

@@ -16,6 +16,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::{packed_bytes, unpack_values};
 use featuregrid_protocol::snapshot::SnapshotPage;
@@ -90,6 +91,7 @@ pub(super) struct VersionRead<'a> {
     pub(super) range: usize,
     pub(super) ladder: usize,
     pub(super) table: &'a TableShape,
+    pub(super) source: &'a SourcePlan,
     pub(super) as_of: AsOf,
     /// The time of the table's newest load.
     pub(super) t_max: Timestamp,
@@ -100,7 +102,7 @@ impl ShardReader<'_> {
     /// caller must have located the row's page with `fold_entity`.
     pub(super) fn read_version(
         &mut self,
-        VersionRead { range, ladder, table, as_of, t_max }: VersionRead<'_>,
+        VersionRead { range, ladder, table, source, as_of, t_max }: VersionRead<'_>,
         results: &[usize],
         readings: &mut impl ReadingList,
     ) -> ReadingContext {
@@ -138,7 +140,12 @@ impl ShardReader<'_> {
         let row = in_force.filter(|version| version.holds_at(table, time));
         // Unpacking cannot fail, because pages are checked when they are decoded.
         let values = row.and_then(|row| unpack_values(&table.row, row.words).ok()).unwrap_or_default();
-        append_values(&values, results, absent, readings);
+        let version_time = in_force.map(|version| version.time);
+        let may_be_outdated = source.past.lost_rows.is_some_and(|lost| lost.affects_row(source, version_time, time));
+        for result in results {
+            let reading = field_reading(values.get(*result), absent);
+            readings.append_reading(FeatureReading { partial_coverage: may_be_outdated, ..reading });
+        }
 
         ReadingContext {
             evaluation_time: time,
@@ -150,18 +157,16 @@ impl ShardReader<'_> {
     }
 }
 
-/// Appends a reading for each of `results`. Without a row, `values` is empty, and all get the status `absent`.
+/// The reading of one of the values from [`unpack_values`]. Without a row, there is none, and the status is `absent`.
 #[inline]
-fn append_values(values: &[Value], results: &[usize], absent: ValueStatus, readings: &mut impl ReadingList) {
-    for result in results {
-        let (value, status) = match values.get(*result) {
-            None => (Value::Null, absent),
-            Some(Value::Null) => (Value::Null, ValueStatus::NullValue),
-            Some(value) => (value.clone(), ValueStatus::Present),
-        };
-        let reading = FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false };
-        readings.append_reading(reading);
-    }
+fn field_reading(field: Option<&Option<Value>>, absent: ValueStatus) -> FeatureReading {
+    let (value, status) = match field {
+        None => (Value::Null, absent),
+        Some(None | Some(Value::Null)) => (Value::Null, ValueStatus::NullValue),
+        Some(Some(value)) => (value.clone(), ValueStatus::Present),
+    };
+    let inexact_input = matches!(field, Some(None));
+    FeatureReading { value, status, inexact_input, partial_coverage: false, rounded: false }
 }
 
 /// Lists the current rows of the tables in a shard.

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
-use super::spool::{CarriedValues, KeyVisitor, RowEffect, SpooledRecord, sort_by_key};
+use super::spool::{CarriedValues, ErasureState, KeyVisitor, RowEffect, SpooledRecord, sort_by_key};
+use super::topic_decoder::deleted_row;
 use super::trial::VersionDecoder;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,14 +64,20 @@ struct ValueCarrier<'a, P: LoaderPorts> {
 }
 
 impl<P: LoaderPorts> KeyVisitor for ValueCarrier<'_, P> {
-    /// The current version of the row.
+    /// The current version of the row, or the deletion that replaces it if it is erased.
     type State = Option<SpooledRecord>;
 
     fn record(&mut self, current: &mut Self::State, mut row: SpooledRecord) -> Result<(), LoadError> {
         let is_adjacent =
             |old: &&SpooledRecord| old.origin == row.origin || self.partitions != TopicPartitions::WithGaps;
-        let previous = current.as_ref().filter(is_adjacent);
+        let is_erased = current.as_ref().is_some_and(|old| old.erasure == ErasureState::Erased);
+        let previous = current.as_ref().filter(is_adjacent).filter(|_| !is_erased);
         let is_followed = row.origin == SpooledRecord::FOLLOWED_NEXT;
+        if is_erased && row.erasure == ErasureState::KeyUnavailable && !is_followed {
+            let SpooledRecord { key, origin, time, was_read, .. } = row;
+            row = SpooledRecord { origin, time, was_read, ..deleted_row(key, None) };
+        }
+
         match (row.carried, previous) {
             (CarriedValues::NotNeeded | CarriedValues::Complete, _) => {}
             // Following this record will take values from the table, so its previous version must be compared.
@@ -83,8 +90,9 @@ impl<P: LoaderPorts> KeyVisitor for ValueCarrier<'_, P> {
         self.completed.push(row.key_order(), &row.to_bytes())?;
         match row.effect {
             _ if is_followed => {}
-            RowEffect::Nothing => {}
-            RowEffect::Delete => *current = None,
+            RowEffect::Delete if row.erasure == ErasureState::Erased => *current = Some(row),
+            // A rejected record may have changed any value.
+            RowEffect::Nothing | RowEffect::Delete => *current = None,
             RowEffect::Put { .. } | RowEffect::Void => *current = Some(row),
         }
         Ok(())
@@ -98,12 +106,8 @@ impl<P: LoaderPorts> KeyVisitor for ValueCarrier<'_, P> {
 impl<P: LoaderPorts> ValueCarrier<'_, P> {
     fn complete(&mut self, row: SpooledRecord, previous: Option<&SpooledRecord>) -> Result<SpooledRecord, LoadError> {
         let values = previous.map(|old| self.decoder.values_of(self.ports, &old.record)).transpose()?.flatten();
-        let SpooledRecord { record, effect, mut carried, .. } =
+        let SpooledRecord { record, effect, carried, .. } =
             self.decoder.carry(self.ports, row.record, values.as_ref())?;
-        // With `on_error: ignore`, a table passes on null for a value that its previous version lacked.
-        if previous.is_some_and(|old| old.carried == CarriedValues::Lacking) {
-            carried = CarriedValues::Lacking;
-        }
         Ok(SpooledRecord { record, effect, carried, ..row })
     }
 }

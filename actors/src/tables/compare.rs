@@ -25,12 +25,12 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::table_log::{LoadReport, OrphanedRecords, SourcePosition, TableRecord};
+use featuregrid_protocol::table_log::{LoadReport, OrphanedRecords, RejectedKeys, SourcePosition, TableRecord};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::ByteReader;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
-use super::spool::{CarriedValues, KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
+use super::spool::{CarriedValues, ErasureState, KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
 use super::ties::TieBreaker;
 use super::topic_changes::OrphanRule;
 use super::writer::SegmentWriter;
@@ -85,6 +85,8 @@ pub(super) struct SourceComparison<S> {
     /// The time of the newest change, if every change is dated by its record.
     newest_version: Option<Timestamp>,
     pub(super) orphans: OrphanedRecords,
+    /// The keys whose last record in a topic is rejected, not counting the records that are followed afterwards.
+    pub(super) rejected_keys: RejectedKeys,
 }
 
 /// The source records of one key that can determine its row.
@@ -96,6 +98,8 @@ struct KeyRecords {
     rejected: Option<SpooledRecord>,
     /// By partition, the time of the last version that was copied.
     version_times: BTreeMap<u32, Timestamp>,
+    /// Whether the last record of a topic is rejected, not counting those that are followed afterwards.
+    ends_with_rejection: Option<bool>,
 }
 
 impl KeyRecords {
@@ -166,6 +170,7 @@ impl TableLoader {
                 since: None,
                 newest_version: None,
                 orphans: OrphanedRecords::default(),
+                rejected_keys: self.head.cursor.ledger.topic.rejected_keys.without_overflow(),
             },
         };
 
@@ -223,6 +228,9 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         if next.key.is_empty() {
             return self.reject(&next.record);
         }
+        if self.ties.is_none() && next.origin != SpooledRecord::FOLLOWED_NEXT {
+            known.ends_with_rejection = Some(next.effect == RowEffect::Nothing);
+        }
         if next.effect == RowEffect::Nothing {
             known.rejected = Some(next);
             return Ok(());
@@ -253,7 +261,13 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         if let Some(checksum) = stored_checksum {
             records.accept_loaded(checksum);
         }
-        let KeyRecords { mut usable, rejected, mut version_times } = records;
+        let KeyRecords { mut usable, rejected, mut version_times, ends_with_rejection } = records;
+        match ends_with_rejection {
+            Some(true) => self.found.rejected_keys.insert(key),
+            Some(false) => self.found.rejected_keys.remove(key),
+            None => {}
+        }
+
         let has_rejection = rejected.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);
         self.found.report.loaded += u64::from(!has_rejection);
         // After the comparison, the loader resumes reading the topic at its saved position. `FOLLOWED_NEXT` marks a
@@ -328,6 +342,11 @@ impl<P: LoaderPorts> Merge<'_, P> {
     }
 
     fn handle_orphan(&mut self, row: SpooledRecord) -> Result<(), LoadError> {
+        // The version that named the row's owner is gone from the topic, and an erasure may have deleted the row.
+        if row.erasure == ErasureState::KeyUnavailable && row.carried == CarriedValues::Lacking {
+            return Ok(());
+        }
+
         match self.rules.orphans {
             OrphanRule::Skip => {
                 self.found.orphans.skipped += 1;

@@ -11,15 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::table_log::{LoadReport, RecordVersion, SegmentHead, TableRecord};
+use featuregrid_protocol::table_log::{LoadReport, RecordVersion, RejectedKeys, SegmentHead, TableRecord};
 
 use super::TableLoader;
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{CarriedValues, RowEffect, SpooledRecord};
+use super::spool::{CarriedValues, ErasureState, RowEffect, SpooledRecord};
 use super::trial::VersionDecoder;
 use crate::decode::{RawRecord, RecordHeaders, RowValues};
 
@@ -46,6 +47,9 @@ pub(super) struct RowLinker {
     decoder: Option<VersionDecoder>,
     /// See [`TableLoader::just_erased`].
     is_erased: KeyTest,
+    /// Whether compaction may have removed changes that this load would otherwise have read. The rows from before the
+    /// load then pass on no values.
+    pub(super) may_have_missed_changes: bool,
     /// The final effects of the followed records.
     pub(super) report: LoadReport,
 }
@@ -97,15 +101,18 @@ impl RowLinker {
             source: loader.source,
             decoder: None,
             is_erased: Box::new(loader.just_erased()),
+            may_have_missed_changes: false,
             report: LoadReport::default(),
         }
     }
 
-    /// Links the next records of the open segment. Deletions of rows that do not exist are dropped.
+    /// Links the next records of the open segment. Deletions of rows that do not exist are dropped. `rejected` is
+    /// updated with the followed records.
     pub(super) fn link(
         &mut self,
         ports: &impl LoaderPorts,
         records: Vec<UnlinkedRecord>,
+        rejected: &mut RejectedKeys,
     ) -> Result<Vec<TableRecord>, LoadError> {
         // Fetch the rows that the remembered segments lack. Such a row last changed before `known_from`, so any replica
         // that has reached this offset has its last version.
@@ -119,7 +126,8 @@ impl RowLinker {
         for record in records {
             let record = match record {
                 UnlinkedRecord::Final(record) => record,
-                UnlinkedRecord::Followed(row) => self.complete(ports, row, &stored)?,
+                UnlinkedRecord::Followed(row) if self.continues_erased_row(&row, &stored)? => continue,
+                UnlinkedRecord::Followed(row) => self.complete(ports, row, &stored, rejected)?,
             };
             let Some(key) = row_key(&record).filter(|_| self.has_row_key()).map(<[u8]>::to_vec) else {
                 linked.push(record);
@@ -148,18 +156,28 @@ impl RowLinker {
         }
     }
 
+    fn continues_erased_row(&self, row: &SpooledRecord, stored: &StoredVersions) -> Result<bool, LoadError> {
+        Ok(row.erasure == ErasureState::KeyUnavailable && self.last_version(&row.key, stored)?.is_none())
+    }
+
     /// Carries the values that a followed record lacks, and counts its effect.
     fn complete(
         &mut self,
         ports: &impl LoaderPorts,
         mut row: SpooledRecord,
         stored: &StoredVersions,
+        rejected: &mut RejectedKeys,
     ) -> Result<TableRecord, LoadError> {
         if row.carried == CarriedValues::Lacking {
-            let previous = self.last_values(ports, &row.key, stored)?;
+            let may_be_outdated =
+                rejected.may_contain(&row.key) || (self.may_have_missed_changes && self.known(&row.key).is_none());
+            let previous = if may_be_outdated { None } else { self.last_values(ports, &row.key, stored)? };
             row = self.decoder(ports).carry(ports, row.record, previous.as_ref())?;
         }
         row.effect.count_in(&mut self.report);
+        if self.plan.sources[self.source].level >= FormatLevel::CARRIED_VALUES {
+            row.note_rejection(rejected);
+        }
 
         // With `row_key`, `replace` remembers the row.
         if !self.has_row_key() && row.effect != RowEffect::Nothing {

@@ -4,7 +4,7 @@
 //! loader sorts the records of both by key. A *dead letter* is a record that cannot be used.
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::table_log::{LoadReport, TableRecord};
+use featuregrid_protocol::table_log::{LoadReport, RejectedKeys, TableRecord};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -57,12 +57,24 @@ pub(super) enum CarriedValues {
     Complete,
 }
 
+/// How a record of a source with `row_key` relates to erasures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ErasureState {
+    Unaffected,
+    /// The record is the deletion that replaces an erased one.
+    Erased,
+    /// The record precedes an erasure, and Debezium has left out the column that tells whose row it is. So the record
+    /// is erased if the row's previous version was.
+    KeyUnavailable,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct SpooledRecord {
     /// Canonical key bytes. Only those of a dead letter may be empty.
     pub(super) key: Vec<u8>,
     pub(super) effect: RowEffect,
     pub(super) carried: CarriedValues,
+    pub(super) erasure: ErasureState,
     /// Where the record comes from: a partition number, a file index, `OF_LOG` or `FOLLOWED_NEXT`.
     pub(super) origin: u32,
     /// When the row comes into force, in a table with a time column; or the record's timestamp in a topic. Otherwise
@@ -101,6 +113,15 @@ impl SpooledRecord {
     /// the comparison skips its key.
     pub(super) const FOLLOWED_NEXT: u32 = u32::MAX - 1;
 
+    /// Updates the keys whose last record is rejected, given that this is the last record of its key so far.
+    pub(super) fn note_rejection(&self, rejected: &mut RejectedKeys) {
+        match self.effect {
+            RowEffect::Nothing if self.key.is_empty() => {}
+            RowEffect::Nothing => rejected.insert(&self.key),
+            RowEffect::Put { .. } | RowEffect::Delete | RowEffect::Void => rejected.remove(&self.key),
+        }
+    }
+
     pub(super) fn key_order(&self) -> u64 {
         KeyHash::of(&self.key).0
     }
@@ -115,6 +136,7 @@ impl SpooledRecord {
         put(&mut out, self.key.len() as u128);
         out.extend_from_slice(&self.key);
         out.push(self.carried as u8);
+        out.push(self.erasure as u8);
         match self.effect {
             RowEffect::Nothing => out.push(0),
             RowEffect::Delete => out.push(1),
@@ -139,6 +161,11 @@ impl SpooledRecord {
             [1] => CarriedValues::Lacking,
             _ => CarriedValues::Complete,
         };
+        let erasure = match input.array()? {
+            [0] => ErasureState::Unaffected,
+            [1] => ErasureState::Erased,
+            _ => ErasureState::KeyUnavailable,
+        };
         let effect = match input.array()? {
             [0] => RowEffect::Nothing,
             [1] => RowEffect::Delete,
@@ -151,6 +178,7 @@ impl SpooledRecord {
         Ok(Self {
             key,
             carried,
+            erasure,
             effect,
             origin: input.small()?,
             time: Timestamp(input.word()?),

@@ -133,7 +133,7 @@ impl TableLoader {
     fn follow(
         &mut self,
         ports: &impl LoaderPorts,
-        TopicState { id, ends, .. }: &TopicState,
+        TopicState { id, ends, tombstone_retention, .. }: &TopicState,
         from: &TopicCursor,
         now: Timestamp,
     ) -> Result<(), LoadError> {
@@ -145,6 +145,9 @@ impl TableLoader {
         let mut decoder = None;
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
+        // Transaction markers leave gaps in the offsets too. Compaction does not reach the newest records, so a gap is
+        // suspect only after an absence.
+        let may_be_compacted = tombstone_retention.is_some() && now - at_end > ABSENCE_ALLOWED;
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -154,7 +157,15 @@ impl TableLoader {
 
         // `read_topic` checks the topic against the fingerprints of the previous load, while `last` is being updated.
         let saved_fingerprints = last.clone();
+        let mut expected_offsets = next.clone();
         let mut copy_record = |partition: u32, record: &RawRecord<'_>| {
+            if may_be_compacted {
+                let expected = expected_offsets.insert(partition, record.offset + 1);
+                if expected != Some(record.offset) {
+                    writer.note_missed_changes()?;
+                }
+            }
+
             let since = is_undated.then(|| clock.time(partition, record.log_timestamp));
             if is_undated {
                 writer.cursor.ledger.versions.newest = Some(clock.newest());

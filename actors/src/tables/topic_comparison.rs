@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::LostRows;
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition, TopicLedger};
 use featuregrid_protocol::time::{TimeRange, Timestamp};
 
@@ -104,6 +105,9 @@ impl TableLoader {
         let warnings = warnings(&comparison.report);
         let mut topic_ledger =
             TopicLedger { awaited_snapshot, orphans: comparison.orphans, ..self.ledger_after(&reading, rules) };
+        if self.has_topic_ledger() {
+            topic_ledger.rejected_keys = std::mem::take(&mut comparison.rejected_keys);
+        }
         comparison.since = resume_from.map(|from| self.version_clock(from, reading.end.at_end).newest());
         if self.is_being_added_again() && self.has_topic_ledger() {
             let now = ports.now().max(self.head.load_time);
@@ -221,11 +225,18 @@ impl TableLoader {
         }
         if reading.topic.has_retention {
             for partition in topic_changes::partitions_with_unread_losses(&ledger, &reading.earliest) {
-                let newest = reading.start_time(partition) + self.source_plan().max_skew;
-                ledger.newest_lost = ledger.newest_lost.max(Some(newest));
+                ledger.newest_lost = ledger.newest_lost.max(Some(self.newest_lost(reading.start_time(partition))));
             }
         }
         ledger
+    }
+
+    /// The bound [`LostRows::newest`] for a partition whose first remaining record has the timestamp `start`.
+    fn newest_lost(&self, start: Timestamp) -> Timestamp {
+        let source = self.source_plan();
+        let newest = if source.has_own_times() { start + source.max_skew } else { start };
+        let is_first_load = self.head.cursor.first_load.is_none();
+        if is_first_load { LostRows::before_first_load(source, newest).newest } else { newest }
     }
 
     /// Why a comparison must be refused for its rejected rows, if it must.

@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{CarriedValues, RowEffect, SpooledRecord, deletion};
+use super::spool::{CarriedValues, ErasureState, RowEffect, SpooledRecord, deletion};
 use super::trial::{VersionDecoder, skips_erased};
 use crate::decode::{RawRecord, RecordHeaders};
 
@@ -55,7 +55,14 @@ impl TopicDecoder {
         let erasure = self.versions.erasure_of(&copy).filter(|_| skips_erased());
         let is_erased = erasure.is_some_and(|erasure| self.precedes(&erasure, partition, record));
         if !is_erased {
-            return self.versions.decode_of_topic(ports, copy).map(Some);
+            let mut row = self.versions.decode_of_topic(ports, copy)?;
+            if row.carried == CarriedValues::Lacking
+                && let Some(erasure) = self.versions.decoder.erasure_of_unavailable_key(&(&row.record).into())
+                && self.precedes(erasure, partition, record)
+            {
+                row.erasure = ErasureState::KeyUnavailable;
+            }
+            return Ok(Some(row));
         }
 
         // The record is erased, so decode it only for its row key, and without quoting it in errors. `Nothing` means
@@ -76,8 +83,8 @@ impl TopicDecoder {
     }
 }
 
-/// The deletion of a row. `origin` and `time` are placeholders, which a caller sets if it needs them.
-fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
+/// The deletion that replaces an erased record. A caller sets `origin` and `time` if it needs them.
+pub(super) fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
     let mut record = deletion(&key);
     if let Some(time) = since {
         record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
@@ -86,6 +93,7 @@ fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
         key,
         effect: RowEffect::Delete,
         carried: CarriedValues::NotNeeded,
+        erasure: ErasureState::Erased,
         origin: 0,
         time: Timestamp::MIN,
         was_read: false,

@@ -53,6 +53,8 @@ struct TableOfTopic {
     erased_rows: BTreeSet<Vec<u8>>,
     /// The rows among `erased_rows` that also have a version that is not erased.
     shared_rows: BTreeSet<Vec<u8>>,
+    /// During the rewrite, the rows whose last version so far is erased.
+    currently_erased_rows: BTreeSet<Vec<u8>>,
 }
 
 impl TopicEraser {
@@ -142,9 +144,17 @@ impl TopicEraser {
         }
     }
 
-    /// The placeholder or the blanked copy that replaces a record, or `None` if the record stays as it is.
+    /// The placeholder or the blanked copy that replaces a record, or `None` if the record stays as it is. The records
+    /// of a partition must be passed in order.
     pub fn remains(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> Option<TableRecord> {
-        if !(record.is_erased() || self.is_erased(partition, record) || self.deletes_erased_row(partition, record)) {
+        let is_erased = record.is_erased()
+            || self.is_erased(partition, record)
+            || self.deletes_erased_row(partition, record)
+            || self.tables.iter_mut().any(|table| table.continues_erased_row(partition, record));
+        for table in &mut self.tables {
+            table.note_version(record, is_erased);
+        }
+        if !is_erased {
             return self.blanked(partition, record);
         }
 
@@ -223,6 +233,7 @@ impl TableOfTopic {
             format: 0,
             erased_rows: BTreeSet::new(),
             shared_rows: BTreeSet::new(),
+            currently_erased_rows: BTreeSet::new(),
         }
     }
 
@@ -250,6 +261,25 @@ impl TableOfTopic {
         let mut matcher = self.decoders[self.format].erasure_matcher();
         matcher.blanking_erasure(record).filter(|erasure| self.loader.precedes(erasure, partition.number(), record))?;
         Some(TableRecord { payload: Some(matcher.blanked_payload(record)?), ..record.content() })
+    }
+
+    /// Whether the record updates an erased version, and lacks the column that tells whose row it is.
+    fn continues_erased_row(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
+        let erasure = self.decoders[self.format].erasure_of_unavailable_key(record);
+        erasure.is_some_and(|erasure| self.loader.precedes(erasure, partition.number(), record))
+            && self.changed_row(record).is_some_and(|row| self.currently_erased_rows.contains(&row.key))
+    }
+
+    fn note_version(&mut self, record: &RawRecord<'_>, is_erased: bool) {
+        if !is_erased && self.currently_erased_rows.is_empty() {
+            return;
+        }
+        let Some(row) = self.changed_row(record) else { return };
+        if is_erased {
+            self.currently_erased_rows.insert(row.key);
+        } else {
+            self.currently_erased_rows.remove(&row.key);
+        }
     }
 
     /// The row that a record changes, or `None` if the table has no `row_key`.

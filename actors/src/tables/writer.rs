@@ -70,6 +70,18 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         self.push_unlinked(UnlinkedRecord::Followed(row))
     }
 
+    /// Notes that compaction may have removed changes before the next record.
+    pub(super) fn note_missed_changes(&mut self) -> Result<(), LoadError> {
+        if self.linker.as_ref().is_some_and(|linker| !linker.may_have_missed_changes) {
+            // The records before the gap are not affected.
+            self.link()?;
+        }
+        if let Some(linker) = &mut self.linker {
+            linker.may_have_missed_changes = true;
+        }
+        Ok(())
+    }
+
     /// Counts the followed records by their effects, which are final only after linking.
     pub(super) fn count_followed(&mut self) -> Result<LoadReport, LoadError> {
         self.link()?;
@@ -99,7 +111,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         let unlinked = std::mem::take(&mut self.unlinked);
         self.bytes -= unlinked.iter().map(UnlinkedRecord::bytes).sum::<usize>();
         let records = match &mut self.linker {
-            Some(linker) => linker.link(self.ports, unlinked)?,
+            Some(linker) => linker.link(self.ports, unlinked, &mut self.cursor.ledger.topic.rejected_keys)?,
             None => unlinked.into_iter().map(UnlinkedRecord::into_record).collect(),
         };
         self.bytes += records.iter().map(TableRecord::bytes).sum::<usize>();

@@ -24,7 +24,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::{WindowAnchor, WindowGroup, WindowTail};
 use super::units::CalendarUnits;
-use crate::aggregate::{AnswerSpec, CellShape, CellSpec, CollectionKind, TileCollections};
+use crate::aggregate::{AnswerSpec, BadRows, CellShape, CellSpec, CollectionKind, TileCollections};
 
 /// Up to this many columns, a raw row's two flags per column (present, bad value) share a word with its partition
 /// number.
@@ -121,6 +121,17 @@ pub(crate) struct WindowIndex {
     pub(crate) window: Option<usize>,
 }
 
+fn cell_spec(source: &SourcePlan, view: &ViewPlan, column: &ColumnPlan) -> CellSpec {
+    let measure = &view.measures[column.measure];
+    if measure.value.is_some() {
+        return CellSpec { bad: BadRows::Invalid, keeps: column.accumulators };
+    }
+
+    let is_filtered = view.filter.is_some() || measure.filter.is_some();
+    let bad = if source.has_row_key() && is_filtered { BadRows::Uncertain } else { BadRows::Impossible };
+    CellSpec { bad, keeps: column.accumulators.of_rows() }
+}
+
 impl LadderShape {
     /// The shape of `ladder` in `view`. The planner guarantees at least one level and one column.
     pub(crate) fn new(source: &SourcePlan, view: &ViewPlan, ladder: usize) -> Self {
@@ -131,11 +142,7 @@ impl LadderShape {
         );
 
         let has_value = |measure: usize| view.measures[measure].value.is_some();
-        let spec = |column: &ColumnPlan| match has_value(column.measure) {
-            true => CellSpec { has_value: true, keeps: column.accumulators },
-            false => CellSpec { has_value: false, keeps: column.accumulators.of_rows() },
-        };
-        let cell_specs: Vec<CellSpec> = plan.columns.iter().map(spec).collect();
+        let cell_specs: Vec<CellSpec> = plan.columns.iter().map(|column| cell_spec(source, view, column)).collect();
 
         let has_text = |measure: usize| view.measures[measure].has_text();
         let inputs = column_inputs(view, plan);

@@ -41,6 +41,7 @@ use crate::aggregates::AggregateSearch;
 use crate::fills::SourceFills;
 use crate::history_file;
 use crate::import_file::{self, ImportFileEraser};
+use crate::import_images::WantedImages;
 use crate::mentions::MentionSearch;
 use crate::parquet_file::StoredParquet;
 use crate::records::{self, RecordFinder, RemainsByOffset};
@@ -75,6 +76,8 @@ pub(crate) struct ObjectExaminer<'a> {
 struct FoundRecords {
     /// What remains of each record of the keys after the erasure.
     replacements: RemainsByOffset,
+    /// The other rows from imported columns, if their before image belongs to the keys.
+    images: BTreeSet<Offset>,
     mentions: u64,
 }
 
@@ -258,7 +261,7 @@ impl<'a> ObjectExaminer<'a> {
             }
             // Only the last result, for the object's own source, is needed. The earlier rounds serve to find fill
             // entries.
-            found = FoundRecords { replacements: finder.found, mentions: finder.mentions };
+            found = FoundRecords { replacements: finder.found, images: BTreeSet::new(), mentions: finder.mentions };
         }
         Ok(found)
     }
@@ -266,10 +269,10 @@ impl<'a> ObjectExaminer<'a> {
     /// Builds the report for an object. `encode` is called only if the object must be replaced.
     fn report(
         &self,
-        FoundRecords { replacements, mentions }: FoundRecords,
+        FoundRecords { replacements, images, mentions }: FoundRecords,
         encode: impl FnOnce(RemainsByOffset) -> anyhow::Result<Vec<u8>>,
     ) -> anyhow::Result<ObjectReport> {
-        let found = replacements.len() as u64;
+        let found = (replacements.len() + images.len()) as u64;
         let is_rewrite = self.search.is_none();
         let replacement = if is_rewrite && found > 0 { Some(encode(replacements)?) } else { None };
         Ok(ObjectReport { found, mentions, replacement })
@@ -356,14 +359,19 @@ impl<'a> ObjectExaminer<'a> {
             derived_eraser.open(first, content)?.read(rows, finder)
         })?;
 
+        let wanted = if self.search.is_some() { WantedImages::All } else { WantedImages::Removable };
+        let mut images = eraser.find_images(&block, first, content, wanted)?;
+        images.retain(|row| !found.replacements.contains_key(row));
+
         // A row from a tabular file also stores the cells that no field reads, and these may mention a key.
         if let Some(search) = self.mentions() {
-            let others =
-                (0..block.row_count()).filter(|row| !found.replacements.contains_key(&(first + *row as Offset)));
+            let is_found = |row: Offset| found.replacements.contains_key(&row) || images.contains(&row);
+            let others = (0..block.row_count()).filter(|row| !is_found(first + *row as Offset));
             found.mentions +=
                 others.filter(|row| block.cells(*row).into_iter().any(|cell| search.is_in_cell(cell))).count() as u64;
         }
-        self.report(found, |replacements| import_file::encode(content, &block, &replacements))
+        found.images.clone_from(&images);
+        self.report(found, |replacements| import_file::encode(content, &block, &replacements, &images))
     }
 
     /// The index of an import, or `None` if the store lacks it. Consecutive calls for one index fetch it a single time.

@@ -1,6 +1,7 @@
 //! Removes the rows of erased keys from a file of an import (past events that a user has uploaded). The import's index,
 //! which lists the files and their checksums, is not changed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_files::event_files::{ImportBlock, ImportReader, SharedSchemas};
@@ -9,6 +10,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::plan::Plan;
 
+use crate::import_images::WantedImages;
 use crate::records::{RecordFinder, RemainsByOffset};
 
 #[derive(Clone, Copy)]
@@ -32,13 +34,14 @@ impl<'a> ImportFileEraser<'a> {
         let mut finder = RecordFinder::new(self.plan, PartitionId::import(self.source), self.schemas);
         let block = self.open(first_row, file)?;
         block.read(0..block.row_count(), &mut finder)?;
+        let images = self.find_images(&block, first_row, file, WantedImages::Removable)?;
 
-        if finder.found.is_empty() {
+        if finder.found.is_empty() && images.is_empty() {
             return Ok(None);
         }
         // A record that only loses its before image is still imported.
         let records = finder.found.values().filter(|replacement| replacement.payload.is_none()).count() as u64;
-        Ok(Some(RewrittenObject { content: encode(file, &block, &finder.found)?, records }))
+        Ok(Some(RewrittenObject { content: encode(file, &block, &finder.found, &images)?, records }))
     }
 
     pub(crate) fn open(self, first_row: Offset, file: &[u8]) -> anyhow::Result<ImportBlock<'a>> {
@@ -52,6 +55,11 @@ impl<'a> ImportFileEraser<'a> {
 }
 
 /// Encodes the new file. `seal` appends a trailer with the original checksum, which the unchanged index still lists.
-pub(crate) fn encode(file: &[u8], block: &ImportBlock<'_>, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
-    Ok(rewritten::seal(block.encode_with(replacements)?, rewritten::checksum(file)))
+pub(crate) fn encode(
+    file: &[u8],
+    block: &ImportBlock<'_>,
+    replacements: &RemainsByOffset,
+    images: &BTreeSet<Offset>,
+) -> anyhow::Result<Vec<u8>> {
+    Ok(rewritten::seal(block.encode_with(replacements, images)?, rewritten::checksum(file)))
 }

@@ -9,6 +9,7 @@
 //! | `pass` | walks through the store folder by folder, and records checkpoints |
 //! | `examiner` | decides which objects must be read, and finds the records in each |
 //! | `history_file`, `import_file`, `sink_objects`, `parquet_file` | the formats that are written again |
+//! | `import_images` | the old rows of changes that were imported from columns |
 //! | `aggregates` | snapshots and health profiles, which are only searched |
 //! | `records` | decides on each record of an object |
 //! | `fills` | the values that were looked up for the past records of a derived source |
@@ -21,6 +22,7 @@ mod fills;
 mod findings;
 mod history_file;
 mod import_file;
+mod import_images;
 mod mentions;
 mod parquet_file;
 mod pass;

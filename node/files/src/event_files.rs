@@ -15,6 +15,7 @@ mod block;
 mod column_warnings;
 mod columns;
 mod feed;
+mod image_columns;
 mod imported;
 mod json;
 mod log_record;

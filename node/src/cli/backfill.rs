@@ -167,7 +167,9 @@ fn apply_backfill_outcome(status: &BackfillStatus, applied: &mut ApplyResponse) 
             applied.at.clone_from(&status.at);
         }
         "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
-        _ => bail!("the backfill was cancelled, or replaced by other definitions"),
+        _ => bail!(
+            "the backfill was cancelled, or replaced by other definitions; a loss of records that `featuregrid tables` reports cancels it too"
+        ),
     }
     Ok(())
 }

@@ -65,7 +65,7 @@ enum TablesCommand {
         prune: bool,
         /// Confirm that a new snapshot has restored the rows that retention had deleted.
         ///
-        /// This ends the partial coverage of a source with `row_key`.
+        /// This ends the partial coverage of the table or source.
         #[arg(long)]
         complete: bool,
         #[command(flatten)]

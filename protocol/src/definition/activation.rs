@@ -79,7 +79,9 @@ pub(super) fn next_plan_with(
         // which event time its events may be missing.
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
             match newest_deleted.get(&id) {
-                Some(newest) if source.has_row_key() => source.past.lost_rows = Some(LostRows::up_to(*newest)),
+                Some(newest) if source.has_row_topic() => {
+                    source.past.lost_rows = Some(LostRows::before_first_load(source, *newest));
+                }
                 Some(newest) => source.past.newest_deleted = *newest,
                 None => {}
             }

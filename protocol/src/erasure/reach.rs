@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::PartitionId;
+use crate::ids::{PartitionId, SourceId};
 use crate::time::Timestamp;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -12,6 +12,9 @@ pub struct ErasureReach {
     pub(crate) before_readers: Option<BTreeSet<String>>,
     /// For each partition with event ids, the newest time that an erased event can have.
     pub(crate) newest_events: BTreeMap<PartitionId, Timestamp>,
+    /// The sources with event ids that had events dated after the erasure, each with its newest event time. Copies of
+    /// such events are not covered.
+    pub events_ahead: BTreeMap<SourceId, Timestamp>,
 }
 
 impl ErasureReach {

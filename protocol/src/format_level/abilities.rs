@@ -97,7 +97,7 @@ impl FormatLevel {
     pub const TOPIC_LEDGERS: Self = Self::FIVE;
     /// Changing rows carry the time of their change, and a lookup can ask for the state at a cutoff.
     pub const LOOKUP_CUTOFFS: Self = Self::FIVE;
-    /// A source with `row_key` has partial coverage if retention has deleted changes that were never loaded.
+    /// A table or a source with `row_key` has partial coverage if retention has deleted records that were never loaded.
     pub const LOST_ROWS: Self = Self::FIVE;
     /// In the topic of a table, Kafka Connect's envelope with a null payload is a tombstone.
     pub const WRAPPED_TOMBSTONES: Self = Self::FIVE;

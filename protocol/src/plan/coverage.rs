@@ -23,7 +23,7 @@ use crate::ids::{ControlIndex, SourceId};
 use crate::import::LogCutover;
 use crate::limits::EVALUATION_TIME_STEP;
 use crate::position::{ActivationPoint, OffsetVector};
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
 
 /// Describes the events of `source` that are missing from the columns added at control entry `since`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +34,10 @@ pub struct CoverageStart {
     pub newest_missing: Timestamp,
 }
 
-/// Retention has deleted changes of a source with `row_key` before they were loaded.
+/// Retention has deleted records of a table or of a source with `row_key` before they were loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostRows {
-    /// An upper bound on the event times of the affected rows.
+    /// An upper bound on the event times of the affected rows, or in an undated table on the times of their versions.
     pub newest: Timestamp,
     /// When an operator confirmed that a snapshot has restored the rows. Values of earlier times stay partial.
     pub restored: Option<Timestamp>,
@@ -49,10 +49,30 @@ impl LostRows {
         Self { newest, restored: None }
     }
 
+    /// The loss of the records up to the time `newest`, before the first load of `source`.
     #[must_use]
-    pub fn warning(source: &str) -> String {
+    pub fn before_first_load(source: &SourcePlan, newest: Timestamp) -> Self {
+        // An undated table gets the last record of each key that it has, so only absent rows are in doubt.
+        Self::up_to(if source.has_own_times() { newest } else { Timestamp::MIN })
+    }
+
+    /// Whether a lost record may decide what a read of `table` at `time` should find. `version` is the time of the
+    /// row or deletion that it has found.
+    #[must_use]
+    pub fn affects_row(self, table: &SourcePlan, version: Option<Timestamp>, time: Timestamp) -> bool {
+        let delay = table.table().and_then(|table| table.dated).map_or(Span(0), |dated| dated.delay);
+        let is_replaced = version.is_some_and(|version| version > self.newest + delay);
+        let has_expired = table.row_lifetime().is_some_and(|lifetime| time > self.newest + lifetime);
+        let is_restored = self.restored.is_some_and(|restored| time >= restored);
+        !(is_replaced || has_expired || is_restored)
+    }
+
+    #[must_use]
+    pub fn warning(source: &SourcePlan) -> String {
+        let name = &source.name;
+        let flagged = if source.has_row_key() { "windows that reach them" } else { "reads that may lack them" };
         format!(
-            "retention has deleted records of the topic of `{source}`, so older rows may be absent, and windows that reach them have partial coverage; write a snapshot of all rows to the topic, and then run `featuregrid tables sync {source} --accept --complete`"
+            "retention has deleted records of the topic of `{name}`, so older rows may be absent, and {flagged} have partial coverage; write a snapshot of all rows to the topic, and then run `featuregrid tables sync {name} --accept --complete`"
         )
     }
 }

@@ -312,6 +312,10 @@ impl<'p> ErasureRules<'p> {
                 if source.is_some_and(|source| source.event_id.is_some() && !source.is_derived()) {
                     // One event from the future must not extend the erasure to the events after it.
                     reach.newest_events.insert(*partition, (*max).min(time - Span::TICK));
+                    if *max >= time {
+                        let newest = reach.events_ahead.entry(partition.source()).or_insert(*max);
+                        *newest = (*max).max(*newest);
+                    }
                 }
             }
         }

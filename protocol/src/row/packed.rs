@@ -2,8 +2,8 @@
 //! them.
 //!
 //! The first word is a checksum of the record; a deletion has no words. The remaining words hold the fields as bytes: 0
-//! for null, or 1 followed by the encoded value. A list is its length followed by its items, each encoded like a field.
-//! The last word is padded with zeros.
+//! for null, 1 followed by the encoded value, or 2 for an unknown value. A list is its length followed by its items,
+//! each encoded like a field. The last word is padded with zeros.
 //!
 //! When a version of a row is withdrawn, because its file no longer contains it, an earlier version is restored. The
 //! restored row is prefixed with two words: [`RESTORED_ROW`] and its original time.
@@ -16,6 +16,14 @@ use crate::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// Marks a restored row. A checksum is as unlikely to equal this value as to collide with another checksum.
 pub const RESTORED_ROW: u64 = u64::from_le_bytes(*b"restored");
+
+/// Stands for a value that the row's record has left out. Such records exist from format level 5 on.
+const UNKNOWN: u8 = 2;
+
+/// Appends a value that is read as null, with the flag `inexact_input`.
+pub fn pack_unknown_value(out: &mut Vec<u8>) {
+    out.push(UNKNOWN);
+}
 
 /// Appends the next value of a row.
 pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
@@ -56,17 +64,25 @@ pub fn packed_bytes(words: &[u64]) -> Vec<u8> {
     words.iter().skip(1).flat_map(|word| word.to_le_bytes()).collect()
 }
 
-/// The value of each field.
+/// The value of each field, or `None` where it is unknown.
 ///
 /// # Errors
 /// The words are not those of a row with these fields.
-pub fn unpack_values(row: &TableRow, words: &[u64]) -> Result<Vec<Value>, CorruptState> {
+pub fn unpack_values(row: &TableRow, words: &[u64]) -> Result<Vec<Option<Value>>, CorruptState> {
     let bytes = packed_bytes(words);
     let input = &mut ByteReader(&bytes);
-    let values = row.fields.iter().map(|field| take_value(field.value.result_type(), input));
+    let values = row.fields.iter().map(|field| take_field(field.value.result_type(), input));
     let values = values.collect::<Result<_, _>>()?;
     // Up to seven remaining bytes are padding.
     if input.0.len() >= 8 { Err(CorruptState("a row has trailing bytes")) } else { Ok(values) }
+}
+
+fn take_field(of: ResultType, input: &mut ByteReader<'_>) -> Result<Option<Value>, CorruptState> {
+    if let [UNKNOWN, rest @ ..] = input.0 {
+        input.0 = rest;
+        return Ok(None);
+    }
+    take_value(of, input).map(Some)
 }
 
 fn take_value(of: ResultType, input: &mut ByteReader<'_>) -> Result<Value, CorruptState> {

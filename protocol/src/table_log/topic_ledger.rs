@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::RejectedKeys;
 use crate::ids::{Offset, TopicId};
 use crate::time::{TimeRange, Timestamp};
 
@@ -27,8 +28,9 @@ pub struct TopicLedger {
     pub versions_from: Option<Timestamp>,
     /// The time in which the table was removed from the definitions.
     pub unfollowed: TimeRange,
-    /// An upper bound on the event times of the records that retention deleted before they were read.
+    /// Set if retention has deleted records before they were read. See [`crate::plan::LostRows::newest`].
     pub newest_lost: Option<Timestamp>,
+    pub rejected_keys: RejectedKeys,
 }
 
 /// Counts of records that have probably outlived their tombstones, because those went to another partition.

@@ -8,7 +8,7 @@ mod schemas;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordHeaders};
 use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_protocol::codec::{StoredRecord, decode, decode_body, encode_body};
@@ -35,6 +35,7 @@ use featuregrid_protocol::topics::KnownTopic;
 use featuregrid_protocol::varint::{ByteReader, put};
 use featuregrid_protocol::{definition, key};
 use libfuzzer_sys::fuzz_target;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Definitions with most operators, and with tables.
 static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
@@ -49,7 +50,7 @@ static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
-    match which % 10 {
+    match which % 11 {
         0 => drop(read_part(bytes)),
         1 => drop(read_part(&part_with_head(bytes))),
         2 => page(bytes),
@@ -59,6 +60,7 @@ fuzz_target!(|bytes: &[u8]| {
         6 => payloads::decode(&payloads::CSV, bytes),
         7 => schemas::compile(bytes),
         9 => lookups(bytes),
+        10 => carried(bytes),
         _ => records(bytes),
     }
 });
@@ -106,6 +108,23 @@ fn installed(plan: &Arc<Plan>, snapshot: RangeSnapshot) -> Option<RangeSnapshot>
     let mut shard = Shard::new(Arc::clone(plan));
     shard.install(&[snapshot], |_| Some(Arc::clone(plan))).ok()?;
     shard.snapshot(RangeId::WHOLE)
+}
+
+/// Decodes an update that lacks two large values, with `entries` as the values that a loader has carried into it.
+fn carried(entries: &[u8]) {
+    static PLAN: LazyLock<Option<Arc<Plan>>> = LazyLock::new(|| {
+        let text = "project: p\nentities: { e: { join_keys: [k] } }\ntables: { t: { entity: e, kafka: { topic: t }, \
+            format: json, fields: { k: k, a: { path: x.a, type: decimal(2) }, b: { path: y, type: { list: int } } } } }";
+        definition::compile(text, "fuzz", None, ControlIndex(0)).ok().map(Arc::new)
+    });
+    // The fuzzer would hardly guess the hash that identifies a field.
+    let field_id = xxh3_64(br#"payload ["x","a"] number 2"#).to_le_bytes();
+    let payload = r#"{"k": "1", "x": "__debezium_unavailable_value", "y": ["__debezium_unavailable_value"]}"#;
+    let mut record = TableRecord { payload: Some(payload.into()), ..TableRecord::default() };
+    record.add_header(RecordHeaders::CARRIED, [&field_id, entries].concat());
+
+    let plan = PLAN.clone().expect("the definitions are valid");
+    RecordDecoder::new(plan, PartitionId(0), PartitionPosition::start(0)).record(&RawRecord::from(&record));
 }
 
 /// Decodes `plain` as the lookups of a record, as a block of a fill, and as the records of a derived segment.

@@ -162,12 +162,13 @@ feature_views:
       orders: { count: true, window: lifetime }
       spend: { sum: total, window: lifetime }
       app_fees: { sum: fee, where: channel == "app", window: lifetime }
+      app_orders: { count: true, where: channel == "app", window: lifetime }
       first_items: { sum: first_item, window: lifetime }
 """
 WIDE_TOTALS = """
 SELECT customer_id AS key, bool_or(has_new_key) AS has_new_key, count(*) AS orders, coalesce(sum(total), 0) AS spend,
        coalesce(sum((details->>'fee')::int) FILTER (WHERE details->>'channel' = 'app'), 0) AS app_fees,
-       coalesce(sum(items[1]), 0) AS first_items
+       count(*) FILTER (WHERE details->>'channel' = 'app') AS app_orders, coalesce(sum(items[1]), 0) AS first_items
 FROM orders GROUP BY customer_id
 """
 WIDE_ROWS = "SELECT id AS key, has_new_key, total, (details->>'fee')::int AS fee, items, tags, taste FROM orders"
@@ -222,17 +223,19 @@ def assert_wide_rows_equal_database(nodes, connector, orders):
 
         for customer, served in zip(CUSTOMERS, served_totals, strict=True):
             expected = totals.get(customer, {})
-            for name in ("orders", "spend", "app_fees", "first_items"):
+            for name in ("orders", "spend", "app_fees", "app_orders", "first_items"):
                 if served.flags[name]:
                     assert expected.get("has_new_key") and name not in ("orders", "spend"), (customer, name)
                 else:
                     assert plain(served[name]) == expected.get(name, 0), (customer, name)
         for id, served in enumerate(served_rows):
-            if str(served.status["total"]) == "NOT_FOUND":
-                assert id not in rows or rows[id]["has_new_key"], id
-                continue
+            assert (str(served.status["total"]) == "NOT_FOUND") == (id not in rows), id
+            expected = rows.get(id, {})
             for name in ("total", "fee", "items", "tags", "taste"):
-                assert plain(served[name]) == rows[id][name], (id, name)
+                if served.flags[name]:
+                    assert expected.get("has_new_key") and name != "total", (id, name)
+                else:
+                    assert plain(served[name]) == expected.get(name), (id, name)
         assert node.metric("featuregrid_retractions_unmatched_total") == 0
 
 
@@ -280,7 +283,7 @@ def test_large_values_equal_those_of_postgres(servers, kafka, s3, layout, identi
     connector.start(*properties)
     check()
 
-    # A snapshot sends every value, so nothing is flagged or rejected afterwards.
+    # A snapshot sends every value, so nothing is flagged afterwards.
     connector.database("UPDATE orders SET has_new_key = false WHERE has_new_key")
     connector.catch_up()
     connector.stop()

@@ -110,6 +110,36 @@ def test_lost_changes_give_partial_coverage_until_a_snapshot_is_confirmed(shop, 
     assert shop.repaired() == (1, PARTIAL)
 
 
+@pytest.mark.parametrize("when", ["before the cluster", "before apply", "in an outage"])
+def test_table_flags_the_rows_that_lost_records_may_have_changed(shop, when):
+    parts = PRICES, looking_up("prices", "price")
+    if when == "in an outage":
+        shop.prices.produce([price("tea", 1)])
+        shop.start(*parts)
+        shop.sync("prices")
+        shop.node.stop()
+    shop.prices.produce([price("tea", 2)])
+    shop.prices.delete_records(1)
+    shop.prices.produce([price("cup", 3)])
+    if when == "before the cluster":
+        shop.start(*parts)
+    elif when == "before apply":
+        shop.start()
+        assert "--complete" in shop.apply(*parts)
+    else:
+        shop.node.start().ready()
+        until("the loss is recorded", lambda: "--complete" in shop.warnings("prices"))
+    shop.sync("prices")
+    assert shop.read("prices", "item=tea") == (1 if when == "in an outage" else None, PARTIAL)
+    assert shop.read("prices", "item=cup") == (3, [])
+    shop.payments.produce([payment(now())])
+    assert shop.repaired()[1] == ["inexact_input"]
+
+    shop.prices.produce([price("tea", 2)])
+    assert shop.sync("prices", "--accept", "--complete")["warnings"] == []
+    assert [shop.read("prices", f"item={it}") for it in ("tea", "pot")] == [(2, []), (None, [])]
+
+
 def test_max_staleness_refuses_only_the_rows_that_are_behind_their_topic(shop, s3):
     shop.store = f"{s3.url}/shop"
     shop.orders.produce([order(1)])

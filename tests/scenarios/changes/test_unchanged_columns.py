@@ -124,13 +124,61 @@ def test_values_stay_in_the_first_load_while_following_and_in_a_comparison(serve
         assert_moved(node, "taste", "c3")
 
 
-def test_value_without_a_previous_version_is_flagged_or_rejected(servers):
-    node = start(servers)
-    push(node, order("c1", UNCHANGED))
-    [reply] = node.json("get", "bought", "customer_id=c1")
-    assert reply["flags"] == {name: ["inexact_input"] for name in BOUGHT}
-    assert read(node, "latest", id=1)["tags"] == "NOT_FOUND"
-    assert "REPLICA IDENTITY FULL" in node.command("dlq", "ls", "-o", "json").stdout
+COUNTS = """      in_app: { count: true, where: channel == "app", window: lifetime }
+      orders: { count: true, window: lifetime }
+  from_app:
+    entity: customer
+    source: orders
+    where: channel == "app"
+    features: { all: { count: true, window: 3650d }, recent: { decayed_count: true, half_life: 365d } }
+"""
+INEXACT = ["inexact_input"]
+
+
+def flags_of(node, view, key):
+    return {name: flags for name, flags in node.json("get", view, key)[0].get("flags", {}).items() if flags}
+
+
+@pytest.mark.parametrize("on_error", ["ignore", "reject"])
+def test_value_without_a_previous_version_flags_what_depends_on_it(servers, on_error):
+    channel = f"{{ path: payload.details.channel, on_error: {on_error} }}"
+    node = start(servers, definitions=DEFINITIONS.replace("payload.details.channel", channel) + COUNTS)
+    push(node, order("c1", UNCHANGED), order("c1", UNCHANGED))
+    node.stop()
+    node.start().ready()
+    sync(node)
+    assert flags_of(node, "bought", "customer_id=c1") == dict.fromkeys([*BOUGHT, "in_app"], INEXACT)
+    assert read(node, "bought", customer_id="c1")["orders"] == 1
+    assert flags_of(node, "from_app", "customer_id=c1") == dict.fromkeys(["all", "recent"], INEXACT)
+    assert flags_of(node, "latest", "id=1") == dict.fromkeys(LATEST, INEXACT)
+    assert read(node, "latest", id=1) == dict.fromkeys(LATEST, "NULL_VALUE") | {"buyer": "c1"}
+
+    push(node, order("c1", WHOLE))
+    assert read(node, "bought", customer_id="c1") == BOUGHT | {"in_app": 1, "orders": 1}
+    assert read(node, "from_app", customer_id="c1")["all"] == 1
+    reads = [("bought", "customer_id=c1"), ("from_app", "customer_id=c1"), ("latest", "id=1")]
+    assert not any(flags_of(node, *it) for it in reads)
+    assert node.total("dead_lettered") == node.metric("featuregrid_retractions_unmatched_total") == 0
+
+
+def test_value_is_not_carried_over_a_dead_letter(servers, kafka):
+    too_large = WHOLE | {"details": json.dumps({"channel": "app", "total": "much", "text": "x" * 70_000})}
+    payloads = [order("c2", WHOLE), order("c2", too_large), order("c2", UNCHANGED)]
+    topic = Topic(kafka, name="orders")
+    node = start(servers, "--brokers", kafka.address)
+    for payload in payloads:
+        topic.produce([as_json(payload)], key="1")
+        sync(node)
+        node.stop()
+        node.start().ready()
+
+    for flags in ([], ["--compare"]):
+        sync(node, flags=flags)
+        assert flags_of(node, "bought", "customer_id=c2")["by_app"] == INEXACT
+        assert flags_of(node, "latest", "id=1")["total"] == INEXACT
+    records = [{"offset": at, "key": "1", "payload": as_json(it)} for at, it in enumerate(payloads)]
+    flags = evaluate(servers, servers.write_lines("orders.jsonl", records))["flags"]
+    assert flags["by_app"] == flags["total"] == INEXACT
 
 
 def test_field_that_is_added_later_is_flagged_until_a_comparison(servers):

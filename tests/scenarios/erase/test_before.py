@@ -2,6 +2,9 @@
 
 import json
 
+import pyarrow as pa
+import pyarrow.csv
+import pyarrow.parquet as pq
 import pytest
 
 from derived_shop import DAY, now, text_of
@@ -174,3 +177,56 @@ feature_views:
     sync(shop.node, "orders", flags=["--compare"])
     shop.rebuild("sized")
     assert shop.of_users("sized", "u1") == [7]
+
+
+@pytest.mark.parametrize("layout", ["structs", "flat columns", "an envelope"])
+@pytest.mark.parametrize("order_of_steps", ["import first", "erase first"])
+def test_old_rows_leave_imported_columns(servers, layout, order_of_steps):
+    definitions = merged(ORDERS, LOGINS)
+    person, other = new_key(), new_key()
+    rows = [change(it, "u1", 2 * DAY) for it in (person, other)]
+    if layout == "flat columns":
+        pa.csv.write_csv(pa.Table.from_pylist(rows).flatten(), past := servers.path("past.csv"))
+    else:
+        if layout == "an envelope":
+            definitions = definitions.replace("after.user", "payload.after.user")
+            rows = [{"payload": it, "ts": it["ts"]} for it in rows]
+        pq.write_table(pa.Table.from_pylist(rows), past := servers.path("past.parquet"))
+
+    shop = ErasureShop(servers, definitions)
+    if order_of_steps == "erase first":
+        shop.erase(person)
+        shop.await_completion()
+    shop.node.command("import", "logins", past, "--until", text_of(now() - DAY), "--allow-gap", "--complete", *WAIT)
+    if order_of_steps == "import first":
+        assert "import/" in str(shop.verify(person)["found"])
+        shop.erase(person)
+    shop.assert_nothing_stored(person)
+    assert shop.search(other)
+    shop.rebuild("seen")
+    assert shop.of_users("seen", "u1") == [2]
+
+
+@pytest.mark.parametrize("log", ["local", "Kafka", "compacted"])
+def test_update_that_lacks_the_erased_key_does_not_return(servers, kafka, log):
+    definitions = merged(
+        ORDERS.replace("after.user", "after.doc.user, shop: after.shop"),
+        """entities: { shop: { join_keys: [shop] } }
+feature_views: { sold: { entity: shop, source: orders, features: { all: { count: true, window: lifetime } } } }""",
+    )
+    topic = Topic(kafka, name="orders")
+    shop = ErasureShop(servers, definitions, *([] if log == "local" else ["--brokers", kafka.address]))
+    person, secret = new_key(), new_key()
+    for id, user, mail in [("1", person, secret), ("2", "u1", "harmless")]:
+        for doc in (json.dumps({"user": user}), "__debezium_unavailable_value"):
+            record = json.dumps({"after": {"doc": doc, "shop": "s1", "mail": mail}, "ts": now()})
+            shop.node.command("push", "orders", record, "--key", id)
+    sync(shop.node, "orders")
+    if log == "compacted":
+        topic.delete_records(1 / 4)
+
+    shop.erase(person)
+    shop.assert_nothing_stored(person)
+    sync(shop.node, "orders", flags=["--compare"])
+    assert values(shop.node, "sold", [{"shop": "s1"}]) == [1]
+    assert not shop.search(secret)

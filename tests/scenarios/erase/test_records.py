@@ -112,3 +112,25 @@ def test_lookup_that_is_added_after_an_erasure_takes_nothing_from_the_sender(ser
     shop.await_completion()
     shop.apply(merged(VIEWS, TRANSFERS), "--refill", "transfers")
     assert shop.of_users("sent", "u1") == shop.trained("sent", "u1") == [3]
+
+
+def test_erasure_warns_if_a_copy_of_an_event_from_the_future_could_return(servers):
+    shop = ErasureShop(servers, merged(VIEWS, "sources: { payments: { event_id: id, max_skew: 2h } }"))
+    person = new_key()
+    shop.pay(event(person, age=1000) | {"id": "past"})
+    assert "dated after this erasure" not in str(shop.erase(person)["warnings"])
+    shop.pay(event(person, age=-3_600_000) | {"id": "future"})
+    assert "`payments` has events that are dated after this erasure" in str(shop.erase(person)["warnings"])
+
+
+def test_copy_in_the_local_log_fails_the_verification_until_the_next_erasure(servers):
+    shop = ErasureShop(servers, merged(VIEWS, "sources: { payments: { event_id: id } }"))
+    person = new_key()
+    original = event(person) | {"id": "1"}
+    shop.pay(original)
+    shop.erase(person)
+    shop.assert_nothing_stored(person)
+    shop.pay(original)
+    assert shop.verify(person)["found"]
+    shop.erase(person)
+    shop.assert_nothing_stored(person)

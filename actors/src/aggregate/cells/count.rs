@@ -22,7 +22,7 @@ use crate::aggregate::{PositionedNumber, SumOfSquares, decay};
 pub(crate) struct CellInput {
     /// Whether the row is counted.
     pub(crate) is_taken: bool,
-    /// Whether the row's number is outside the numeric domain. Such a row is not counted.
+    /// See [`super::BadRows`].
     pub(crate) is_bad: bool,
     /// The row's number, or 0 if the row has none or is not counted.
     pub(crate) number: i64,

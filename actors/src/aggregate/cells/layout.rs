@@ -16,7 +16,7 @@
 
 use featuregrid_protocol::plan::{AccumulatorSet, ExponentialDecay};
 
-use super::{CellForm, CellSpec, ROW_WORDS, WEIGHT_WORDS};
+use super::{BadRows, CellForm, CellSpec, ROW_WORDS, WEIGHT_WORDS};
 
 /// The statistics that are updated outside the fast path, in addition to the decay weights.
 const RARE: [AccumulatorSet; 5] = [
@@ -49,7 +49,7 @@ pub(super) struct CellLayout {
 pub(super) struct ColumnOffsets {
     /// The count of valid rows.
     pub(super) n: CountSlot,
-    /// The count of rows whose number is out of range. Only a column with an input value has this count.
+    /// See [`BadRows`].
     pub(super) bad: Option<CountSlot>,
     pub(super) sum: Option<usize>,
     pub(super) squares: Option<usize>,
@@ -140,7 +140,7 @@ impl CellLayout {
     pub(super) fn new(specs: &[CellSpec], form: CellForm) -> Self {
         // Count the statistics of each kind.
         let columns_with = |statistic: AccumulatorSet| specs.iter().filter(|spec| spec.keeps.has(statistic)).count();
-        let counts = specs.len() + specs.iter().filter(|spec| spec.has_value).count();
+        let counts = specs.len() + specs.iter().filter(|spec| spec.bad != BadRows::Impossible).count();
         let sums = columns_with(AccumulatorSet::SUM);
         let squares = columns_with(AccumulatorSet::SQUARES);
         let weights = columns_with(AccumulatorSet::WEIGHTS)
@@ -174,11 +174,11 @@ impl CellLayout {
         let mut row_slots = SlotAllocator::new(rows_start, ROW_WORDS);
 
         let mut places = Vec::with_capacity(specs.len());
-        for CellSpec { has_value, keeps } in specs {
+        for CellSpec { bad, keeps } in specs {
             places.push(ColumnOffsets {
                 is_basic: keeps.decay().is_none() && !RARE.into_iter().any(|statistic| keeps.has(statistic)),
                 n: CountSlot::new(count_slots.reserve(), form),
-                bad: count_slots.reserve_if(*has_value).map(|index| CountSlot::new(index, form)),
+                bad: count_slots.reserve_if(*bad != BadRows::Impossible).map(|index| CountSlot::new(index, form)),
                 sum: sum_slots.reserve_if(keeps.has(AccumulatorSet::SUM)),
                 squares: square_slots.reserve_if(keeps.has(AccumulatorSet::SQUARES)),
                 min: extreme_slots.reserve_if(keeps.has(AccumulatorSet::MIN)),

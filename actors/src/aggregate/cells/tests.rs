@@ -46,9 +46,9 @@ fn spec() -> impl Strategy<Value = Vec<CellSpec>> {
         some.into_iter().fold(weights.decaying(decay), AccumulatorSet::and)
     });
     let spec = (any::<bool>(), keeps).prop_map(|(has_value, keeps)| match has_value {
-        true => CellSpec { has_value, keeps },
+        true => CellSpec { bad: BadRows::Invalid, keeps },
         // Rows without a value support only times and weights.
-        false => CellSpec { has_value, keeps: keeps.of_rows() },
+        false => CellSpec { bad: BadRows::Impossible, keeps: keeps.of_rows() },
     });
     prop::collection::vec(spec, 5)
 }
@@ -64,7 +64,7 @@ fn fill(shape: &CellShape, rows: &[Row], forms: &mut [(CellForm, Vec<u64>)]) {
 }
 
 fn cell_input(spec: CellSpec, (_, number, (ts, position)): &Row, is_of_column: bool) -> CellInput {
-    let is_bad = spec.has_value && number.is_none();
+    let is_bad = spec.bad == BadRows::Invalid && number.is_none();
     CellInput {
         is_taken: is_of_column && !is_bad,
         is_bad: is_of_column && is_bad,
@@ -80,11 +80,11 @@ fn naive<'r>(spec: CellSpec, rows: impl Iterator<Item = &'r Row>) -> MeasureAccu
     for (_, number, (ts, position)) in rows {
         let ts = *ts;
         let position = *position;
-        if spec.has_value && number.is_none() {
+        if spec.bad == BadRows::Invalid && number.is_none() {
             expected.bad += 1;
             continue;
         }
-        let number = number.filter(|_| spec.has_value);
+        let number = number.filter(|_| spec.bad == BadRows::Invalid);
         expected.n += 1;
         let weight = I256::from(decay::weight(DECAY, ts));
         if spec.keeps.has(AccumulatorSet::WEIGHTS) {
@@ -172,7 +172,7 @@ proptest! {
 
     #[test]
     fn sums_carry_into_every_word(numbers in prop::collection::vec(prop_oneof![Just(i64::MIN), Just(i64::MAX), Just(-1)], 1..40)) {
-        let spec = CellSpec { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
+        let spec = CellSpec { bad: BadRows::Invalid, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
         let shape = CellShape::new(vec![spec]);
         let mut cells = vec![0; shape.words(CellForm::Wide)];
         let mut doubled = cells.clone();

@@ -16,7 +16,7 @@ use super::one_line;
 use crate::decode::encoding::{base64_uuid, bytes_of};
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::field::DecodedField;
-use crate::decode::placeholder::UNAVAILABLE;
+use crate::decode::placeholder::{UNAVAILABLE, UNCARRIED};
 
 const UNAVAILABLE_ADVICE: &str =
     "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL, and take a new snapshot";
@@ -67,7 +67,7 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
 /// States why a value could not be decoded at all. `text` is an excerpt of the value, in which bytes that are not UTF-8
 /// appear as the replacement character.
 fn describe_invalid(field: &FieldPlan, fault: &FieldFault, text: &str) -> String {
-    if text == UNAVAILABLE {
+    if [UNAVAILABLE, UNCARRIED].contains(&text) {
         return UNAVAILABLE_ADVICE.to_owned();
     }
     if field.rules.encoding == Some(FieldEncoding::Uuid) && base64_uuid(text).is_some() {

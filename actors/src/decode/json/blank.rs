@@ -8,7 +8,8 @@ use featuregrid_protocol::plan::PathStep;
 use super::lenient::without_prefix;
 
 /// Returns `None` if the payload has no value at `path`.
-pub(in crate::decode) fn blank_member(payload: &[u8], path: &[PathStep]) -> Option<Vec<u8>> {
+#[must_use]
+pub fn blank_member(payload: &[u8], path: &[PathStep]) -> Option<Vec<u8>> {
     let value = without_prefix(payload).trim_ascii_start();
     Some([&payload[..payload.len() - value.len()], &blank(value, path)?].concat())
 }

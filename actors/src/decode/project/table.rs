@@ -10,7 +10,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
 use featuregrid_protocol::number::{self, NumericDomain};
 use featuregrid_protocol::plan::{ErrorPolicy, FieldKind, FieldSlot, ListType, TableRow, TableValue};
-use featuregrid_protocol::row::{RESTORED_ROW, RowBatch, RowHead, pack_value, row_words};
+use featuregrid_protocol::row::{RESTORED_ROW, RowBatch, RowHead, pack_unknown_value, pack_value, row_words};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 
@@ -142,6 +142,12 @@ impl ViewProjector {
     fn pack_values<'r>(&self, cells: &mut RecordCells<'r>, event: &ProjectionInput<'r>) -> Result<Vec<u8>, WrongType> {
         let mut packed = Vec::new();
         for (field, slots) in &self.table.values {
+            if let Some(slot) = slots.iter().find(|slot| event.fields[**slot].is_uncarried()) {
+                cells.faults.add(*slot, FaultKind::Unavailable, event.fields);
+                pack_unknown_value(&mut packed);
+                continue;
+            }
+
             let is_unavailable =
                 |slot: &&FieldSlot| matches!(&event.fields[**slot], DecodedField::Text(text) if text == UNAVAILABLE);
             let value = if let Some(slot) = slots.iter().find(is_unavailable) {
@@ -171,7 +177,7 @@ impl ViewProjector {
 
         // Faulty values were stored as null. Reject the whole row if one of their fields requires that.
         let mut faults = cells.faults.list.iter().filter(|fault| fault.kind != FaultKind::Rounded);
-        if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
+        if faults.any(|fault| event.error_policy(fault.slot) == ErrorPolicy::Reject) {
             return Err(WrongType::REJECTS);
         }
         Ok(packed)

@@ -2,6 +2,7 @@
 //! (`docs/internals/protocols.md`, section T, rule R15). Loaders and the readers of files share these steps, and
 //! differ only in where they find the previous version.
 
+use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, ROW_RECORD_BYTES_MAX};
 use featuregrid_protocol::plan::FieldSlot;
@@ -37,6 +38,22 @@ impl RecordDecoder {
     #[must_use]
     pub fn needs_previous_values(&self, record: &RawRecord<'_>) -> bool {
         self.needs_carried_header(record) && !self.unavailable_slots(record).is_empty()
+    }
+
+    /// The latest erasure, if a change lacks a field that an erased join key is computed from. Only the row's previous
+    /// version can then tell whose row it is. The record's schemas must be loaded.
+    pub(crate) fn erasure_of_unavailable_key(&self, record: &RawRecord<'_>) -> Option<&Erasure> {
+        let erasures = &self.plan().erasures;
+        let latest = erasures.all().last().filter(|_| self.source_plan().has_row_key())?;
+        if !self.needs_carried_header(record) {
+            return None;
+        }
+
+        let unavailable = self.unavailable_slots(record);
+        let keys = self.source_plan().past.keys.declared.iter();
+        let mut key_slots =
+            keys.filter(|key| erasures.join_keys().contains(&key.join_key)).flat_map(|key| key.value.slots());
+        key_slots.any(|slot| unavailable.contains(&slot)).then_some(latest)
     }
 
     fn unavailable_slots(&self, record: &RawRecord<'_>) -> Vec<FieldSlot> {

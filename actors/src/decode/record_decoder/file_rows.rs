@@ -8,6 +8,7 @@ use featuregrid_protocol::plan::{FieldSlot, SourcePlan};
 use featuregrid_protocol::row::RowPlace;
 use featuregrid_protocol::time::Timestamp;
 
+use super::row_key::extract_row;
 use super::{RecordDecoder, RowValues};
 use crate::decode::fault::FieldFaults;
 use crate::decode::field::DecodedField;
@@ -59,6 +60,14 @@ impl FileRowValues {
 
         let outcome = decoder.record_and_inspect(&record, inspect)?;
         self.replace(decoder, outcome, record.log_timestamp, decoder.last_row_values(&record));
+        if has_left_row_unchanged(decoder, outcome) {
+            // Without a readable payload, the record's key may still identify the row.
+            let mut fields = Vec::new();
+            if extract_row(&decoder.reader.extractor, &record, &mut fields).is_err() {
+                decoder.reader.extractor.complete(&record, &mut fields);
+            }
+            self.forget(decoder, &record.parsed(None, &fields));
+        }
         Some(outcome)
     }
 
@@ -98,18 +107,22 @@ impl FileRowValues {
         let event_time = if has_carried_time { decoder.reader.event_time(&fields) } else { event.event_time };
         let outcome = decode(decoder, &ParsedRecord { fields: &fields, event_time, ..*event })?;
         self.replace(decoder, outcome, event.log_timestamp, decoder.last_row_values_of(&fields));
+        if has_left_row_unchanged(decoder, outcome) {
+            decoder.reader.extractor.rewrite(&mut fields);
+            self.forget(decoder, &ParsedRecord { fields: &fields, ..*event });
+        }
         Some(outcome)
     }
 
-    fn previous(&self, decoder: &mut RecordDecoder, event: &ParsedRecord<'_>) -> Option<&RowValues> {
-        let source = decoder.reader.source_plan();
-        let place = RowPlace::of(event.offset);
-        let input = ProjectionInput { source, fields: event.fields, ts: Timestamp(0), place, id: Ok(None) };
-        let key = match decoder.kind.row_key() {
-            Some(row_key) => row_key.projector.key(&input, &mut FieldFaults::default()).ok()?,
-            None => decoder.chunk.projectors.first_mut()?.table_key(&input)?,
-        };
+    /// Drops the values of the row of a rejected record, which may have changed any of them.
+    fn forget(&mut self, decoder: &mut RecordDecoder, rejected: &ParsedRecord<'_>) {
+        if let Some(key) = key_of(decoder, rejected) {
+            self.0.remove(&key);
+        }
+    }
 
+    fn previous(&self, decoder: &mut RecordDecoder, event: &ParsedRecord<'_>) -> Option<&RowValues> {
+        let key = key_of(decoder, event)?;
         // If the files are not in the order of the changes, a later version must not leak into the past.
         self.0.get(&key).filter(|version| version.log_timestamp <= event.log_timestamp).map(|version| &version.values)
     }
@@ -126,5 +139,21 @@ impl FileRowValues {
             Some(values) => self.0.insert(key.to_vec(), FileRowVersion { log_timestamp, values }),
             None => self.0.remove(key),
         };
+    }
+}
+
+/// Whether the last record was a dead letter that has left its row as it was.
+fn has_left_row_unchanged(decoder: &RecordDecoder, outcome: RecordOutcome) -> bool {
+    matches!(outcome, RecordOutcome::Dead(_)) && decoder.last_changed_key(outcome).is_none()
+}
+
+/// The canonical key of the row that a record changes.
+fn key_of(decoder: &mut RecordDecoder, event: &ParsedRecord<'_>) -> Option<Vec<u8>> {
+    let source = decoder.reader.source_plan();
+    let place = RowPlace::of(event.offset);
+    let input = ProjectionInput { source, fields: event.fields, ts: Timestamp(0), place, id: Ok(None) };
+    match decoder.kind.row_key() {
+        Some(row_key) => row_key.projector.key(&input, &mut FieldFaults::default()).ok(),
+        None => decoder.chunk.projectors.first_mut()?.table_key(&input),
     }
 }

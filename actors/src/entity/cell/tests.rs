@@ -80,7 +80,7 @@ proptest! {
     #[test]
     fn cell_round_trips(keeps in keeps(), rows in prop::collection::vec((any::<i64>(), any::<i64>()), 0..6)) {
         let (numbers, times): (Vec<i64>, Vec<i64>) = rows.into_iter().unzip();
-        let spec = CellSpec { has_value: true, keeps };
+        let spec = CellSpec { bad: BadRows::Invalid, keeps };
         let cell = cell(keeps, &numbers, &times);
         let mut out = Vec::new();
         put_cell(spec, &cell, &mut out);
@@ -93,7 +93,7 @@ proptest! {
 
     #[test]
     fn accepted_bytes_are_canonical(keeps in keeps(), bytes in prop::collection::vec(any::<u8>(), 0..40)) {
-        let spec = CellSpec { has_value: true, keeps };
+        let spec = CellSpec { bad: BadRows::Invalid, keeps };
         let mut input = ByteReader(&bytes);
         if let Ok(cell) = take_cell(spec, &mut input) {
             let mut out = Vec::new();
@@ -105,7 +105,7 @@ proptest! {
 
 #[test]
 fn impossible_sum_of_squares_is_rejected() {
-    let spec = CellSpec { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
+    let spec = CellSpec { bad: BadRows::Invalid, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
     for (squares, reads) in [(12, true), (11, false)] {
         let mut out = Vec::new();
         let squares = SumOfSquares { high: 0, low: squares };

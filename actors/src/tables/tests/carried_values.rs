@@ -40,7 +40,8 @@ fn tombstone() -> TableRecord {
 /// Without `large`, that column is unchanged.
 fn row(large: Option<i64>, small: i64) -> TableRecord {
     let large = large.map(|value| json!({"v": value, "at": hour(-1).to_string()}).to_string());
-    let payload = json!({"large": large.as_deref().unwrap_or("__debezium_unavailable_value"), "w": small});
+    let large = large.as_deref().unwrap_or("__debezium_unavailable_value");
+    let payload = json!({"large": large, "w": small, "at": hour(-1).to_string()});
     TableRecord { payload: Some(payload.to_string().into()), ..tombstone() }
 }
 
@@ -108,7 +109,50 @@ fn a_producer_cannot_supply_carried_values() {
     for mut rig in loaded_rigs() {
         let headers = rig.log.borrow().last().unwrap().records.last().unwrap().headers.clone();
         rig.topic.extend([tombstone(), TableRecord { headers, ..row(None, 3) }]);
-        assert_eq!(load(&rig, LoadMode::Periodic), (None, 1));
+        assert_eq!(load(&rig, LoadMode::Periodic).0, None);
+    }
+}
+
+/// Like `ROWS`, but a row without the large value still has its event time.
+fn rows_with_plain_time() -> String {
+    ROWS.replace("large.at", "at")
+}
+
+#[test]
+fn a_value_is_unknown_after_a_change_that_the_loader_may_have_missed() {
+    let undecodable = TableRecord { payload: Some("{".into()), ..tombstone() };
+    // The second record, whether the topic skips it, the hour of the load, and the expected value. The cases are a dead
+    // letter, compaction during an outage, and a transaction marker.
+    let cases =
+        [(undecodable, false, 0, None), (row(Some(20), 1), true, 1, None), (TableRecord::default(), true, 0, Some(13))];
+    for (second, is_skipped, load_hour, expected) in cases {
+        for definitions in [TABLE, &rows_with_plain_time()] {
+            let mut rig = TableRig::defined(definitions);
+            rig.topic.push(row(Some(10), 1));
+            load(&rig, LoadMode::Periodic);
+
+            rig.topic.extend([second.clone(), row(None, 3)]);
+            rig.removed.extend(is_skipped.then_some(1));
+            rig.now = hour(load_hour);
+            let (value, _) = load(&rig, LoadMode::Periodic);
+            assert_eq!(value.filter(|_| !rig.reading("a", 1).inexact_input), expected);
+            assert_eq!(rig.reading("a", 1).inexact_input, expected.is_none());
+        }
+    }
+}
+
+#[test]
+fn an_uncertain_row_flags_a_count_until_it_is_replaced() {
+    let rows = rows_with_plain_time();
+    let by_feature = rows.replace("sum: v + w,", "count: true, where: v > 5,");
+    let by_view = rows.replace("sum: v + w,", "count: true,").replace("source: t,", "source: t, where: v > 5,");
+    for definitions in [by_feature, by_view] {
+        let mut rig = TableRig::defined(&definitions);
+        for (record, is_flagged) in [(row(None, 1), true), (row(None, 2), true), (row(Some(10), 3), false)] {
+            rig.topic.push(record);
+            assert_eq!(load(&rig, LoadMode::Periodic), (Some(1), 0));
+            assert_eq!(rig.reading("a", 1).inexact_input, is_flagged);
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableLedger, TableRecord, TableSegment};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::ValueStatus;
+use featuregrid_protocol::value::{FeatureReading, ValueStatus};
 use serde_json::Value as Json;
 
 use crate::decode::{RawRecord, RecordDecoder};
@@ -31,7 +31,7 @@ use crate::window::AsOf;
 
 const PARTITION: PartitionId = PartitionId(0);
 
-/// All loads are at hour 0.
+/// By default, all loads are at hour 0.
 pub(super) fn hour(hours: i64) -> Timestamp {
     Timestamp(1_767_268_800_000_000) + Span::seconds(3600 * hours)
 }
@@ -46,6 +46,10 @@ pub(super) struct TableRig {
     pub(super) rows_read: Cell<usize>,
     writes: u64,
     pub(super) topic: Vec<TableRecord>,
+    /// The offsets that the topic skips. With any, the topic is compacted.
+    pub(super) removed: Vec<Offset>,
+    /// The time of all loads.
+    pub(super) now: Timestamp,
     /// The offsets that each request for stored records has needed.
     pub(super) awaited: RefCell<Vec<Offset>>,
     /// The size of the file `growing`.
@@ -91,6 +95,8 @@ impl TableRig {
             rows_read: 0.into(),
             writes: 0,
             topic: Vec::new(),
+            removed: Vec::new(),
+            now: hour(0),
             awaited: RefCell::default(),
             pauses: 0.into(),
         }
@@ -147,9 +153,14 @@ impl TableRig {
         Ok(self.head().cursor.ledger)
     }
 
-    pub(super) fn read(&self, key: &str, at: i64) -> Option<i64> {
+    /// The last result of the first view.
+    pub(super) fn reading(&self, key: &str, at: i64) -> FeatureReading {
         let key = self.plan.key_encoder().encode_read_key(&self.plan.views[0], [key].into_iter());
-        let reading = self.shard.borrow_mut().read(0, &key, AsOf::At(hour(at))).unwrap().readings.pop().unwrap();
+        self.shard.borrow_mut().read(0, &key, AsOf::At(hour(at))).unwrap().readings.pop().unwrap()
+    }
+
+    pub(super) fn read(&self, key: &str, at: i64) -> Option<i64> {
+        let reading = self.reading(key, at);
         assert_ne!(reading.status, ValueStatus::OutOfRange);
         reading.value.to_string().parse().ok()
     }
@@ -159,7 +170,7 @@ impl LoaderPorts for TableRig {
     type Sort = Vec<(u64, Vec<u8>)>;
 
     fn now(&self) -> Timestamp {
-        hour(0)
+        self.now
     }
 
     fn pause(&self, _: Span) -> Result<(), LoadError> {
@@ -243,7 +254,8 @@ impl LoaderPorts for TableRig {
 
     fn topic(&self) -> Result<TopicState, LoadError> {
         let ends = [(0, self.topic.len() as Offset)].into();
-        Ok(TopicState { id: Default::default(), ends, tombstone_retention: None, has_retention: false })
+        let tombstone_retention = (!self.removed.is_empty()).then(|| Span::seconds(86_400));
+        Ok(TopicState { id: Default::default(), ends, tombstone_retention, has_retention: false })
     }
 
     fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError> {
@@ -257,7 +269,8 @@ impl LoaderPorts for TableRig {
         _: &TopicOffsets,
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
-        let mut records = (0..).zip(&self.topic).skip(from[&0] as usize);
+        let mut records =
+            (0..).zip(&self.topic).skip(from[&0] as usize).filter(|(offset, _)| !self.removed.contains(offset));
         records.try_for_each(|(offset, it)| take(0, &RawRecord { offset, log_timestamp: hour(0), ..it.into() }))
     }
 }

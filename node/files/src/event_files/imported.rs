@@ -4,7 +4,7 @@
 //! A file is zstd. It holds one frame for each row: the event time (i64), a length (u32), both little-endian, and an
 //! [`ImportedRow`] in bincode. A row of a table has all its cells, so that later definitions can use other columns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -20,6 +20,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::columns::FieldColumn;
+use super::image_columns::ImageColumns;
 use super::log_record::{FileRecord, HeaderList};
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::RowLocation;
@@ -91,6 +92,7 @@ struct TablePlaces<'p> {
     slots: Vec<Result<FieldColumn<'p>, String>>,
     /// The columns of the key fields of earlier definitions, which erasures need.
     former: Vec<Option<FieldColumn<'p>>>,
+    images: ImageColumns,
 }
 
 impl<'p> ImportReader<'p> {
@@ -101,6 +103,7 @@ impl<'p> ImportReader<'p> {
             typed: table.typed,
             slots: FieldColumn::each(plan, source, declared, &table.columns),
             former: FieldColumn::former(plan, source, declared, &table.columns),
+            images: ImageColumns::find(declared, &table.columns),
         };
         Self { source, tables: tables.iter().map(places).collect() }
     }
@@ -108,6 +111,15 @@ impl<'p> ImportReader<'p> {
     /// The columns that a table lacks. Their fields are null.
     pub fn missing_columns(&self) -> impl Iterator<Item = &String> {
         self.tables.iter().flat_map(|table| &table.slots).filter_map(|place| place.as_ref().err())
+    }
+
+    /// Encodes a row of a table again, with null in place of its before image.
+    fn without_image(&self, encoded: &[u8]) -> anyhow::Result<Vec<u8>> {
+        let mut row = codec::decode_body(encoded, ROW)?;
+        if let ImportedRow::Cells { table, cells } = &mut row {
+            self.tables.get(*table).context("its table is not in the index")?.images.blank(cells);
+        }
+        row.encode()
     }
 
     /// Decodes row number `offset` of the import and passes it to `visitor`. The row counts as known from `time` on.
@@ -138,7 +150,7 @@ impl<'p> ImportReader<'p> {
                 )
             }
             ImportedRow::Cells { table, cells } => {
-                let TablePlaces { typed, slots, former } =
+                let TablePlaces { typed, slots, former, .. } =
                     self.tables.get(table).context("its table is not in the index")?;
                 let field = |place: &FieldColumn<'_>| {
                     let is_untyped = place.column >= *typed;
@@ -204,13 +216,27 @@ impl<'p> ImportBlock<'p> {
         }
     }
 
-    /// Encodes the file again with some rows replaced. Replaced rows keep their times.
-    pub fn encode_with(&self, replacements: &BTreeMap<Offset, TableRecord>) -> anyhow::Result<Vec<u8>> {
+    /// Whether a table of the import has columns with the old rows of changes.
+    #[must_use]
+    pub fn has_image_columns(&self) -> bool {
+        self.reader.tables.iter().any(|table| !table.images.is_empty())
+    }
+
+    /// Encodes the file again with some rows replaced, and without the before images of the `blanked` rows. All rows
+    /// keep their times.
+    pub fn encode_with(
+        &self,
+        replacements: &BTreeMap<Offset, TableRecord>,
+        blanked: &BTreeSet<Offset>,
+    ) -> anyhow::Result<Vec<u8>> {
         let mut frames = Vec::with_capacity(self.frames.len());
         for (number, (time, byte_range)) in (self.first_row..).zip(&self.rows) {
             let stored = &self.frames[byte_range.clone()];
             match replacements.get(&number) {
                 Some(record) => write_frame(&mut frames, *time, &ImportedRow::replace(stored, record)?)?,
+                None if blanked.contains(&number) => {
+                    write_frame(&mut frames, *time, &self.reader.without_image(stored)?)?;
+                }
                 None => write_frame(&mut frames, *time, stored)?,
             }
         }

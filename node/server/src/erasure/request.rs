@@ -1,9 +1,10 @@
 //! Carries out a request to erase keys (`docs/internals/protocols.md`, section X, rule R1). Preparing the request
 //! changes nothing, so a dry run ends after that step.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::erasure::{before_image_warnings, shared_record_warnings};
+use featuregrid_actors::erasure::{before_image_warnings, copy_warnings, shared_record_warnings};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::erasure::ErasureKey;
@@ -22,6 +23,7 @@ const DELETIONS_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct PreparedErasure {
     /// The keys as the caller spelled them. Each attempt checks them again, because the definitions may change.
     requested: Vec<ErasureKey>,
+    join_keys: BTreeSet<String>,
     /// The number of distinct keys.
     pub(crate) key_count: usize,
     pub(crate) views: Vec<String>,
@@ -58,14 +60,16 @@ impl ErasureService {
             ]
             .concat(),
             has_changing_rows: sources.iter().any(|source| source.has_row_key()),
+            join_keys,
         })
     }
 
     /// Erases the keys, and returns the erasure's index in the control log. Table loaders are paused (*held*)
-    /// meanwhile. If one has resumed too early, it may have brought rows back, so the keys are erased again.
+    /// meanwhile. If one has resumed too early, it may have brought rows back, so the keys are erased again. Adds the
+    /// warnings that depend on the time of the erasure to `prepared`.
     pub(crate) async fn erase(
         &self,
-        prepared: &PreparedErasure,
+        prepared: &mut PreparedErasure,
         deadline: Instant,
     ) -> Result<ControlIndex, ClassifiedError> {
         let mut index = erase_once(self, &prepared.requested, deadline).await?;
@@ -75,6 +79,11 @@ impl ErasureService {
             index = erase_once(self, &prepared.requested, deadline).await.map_err(incomplete)?;
         }
         tracing::info!(%index, keys = prepared.key_count, "keys are erased");
+
+        let plan = self.services.plans.latest();
+        if let Some(erasure) = plan.erasures.all().iter().rfind(|erasure| erasure.index == index) {
+            prepared.warnings.extend(copy_warnings(&plan, erasure, &prepared.join_keys));
+        }
 
         if prepared.has_changing_rows {
             self.await_deletions(index, deadline.min(Instant::now() + DELETIONS_TIMEOUT)).await;

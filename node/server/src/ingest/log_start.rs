@@ -39,8 +39,8 @@ pub fn newest_deleted(
     Ok(newest)
 }
 
-/// Like [`newest_deleted`], for the Kafka topics of the sources with `row_key` among `sources`. A topic that cannot be
-/// read now is left out, because its loader finds the loss too. Blocks.
+/// Like [`newest_deleted`], for the Kafka topics of the tables and sources with `row_key` among `sources`. A topic that
+/// cannot be read now is left out, because its loader finds the loss too. Blocks.
 pub fn newest_lost_rows(
     tables: &TableSources,
     plan: &Plan,
@@ -56,7 +56,7 @@ pub fn newest_lost_rows(
         let (_, timestamps) = first_records(&*log, &log.partitions().ok()?).ok()?;
         Some((source, timestamps.into_values().max()? + plan.sources[source].max_skew))
     };
-    sources.filter(|source| plan.sources.has_row_key(*source)).filter_map(newest_lost).collect()
+    sources.filter(|source| plan.sources[*source].has_row_topic()).filter_map(newest_lost).collect()
 }
 
 /// The first retained offset of each partition. For a partition that has lost records, so that this offset is above 0,

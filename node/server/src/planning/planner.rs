@@ -462,7 +462,7 @@ impl<'a> BackfillDraft<'a> {
         Ok(earliest)
     }
 
-    /// Records which new sources with `row_key` begin with partial coverage.
+    /// Records which new tables and sources with `row_key` begin with partial coverage.
     async fn add_lost_rows(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         if self.services.plans.format_level() < FormatLevel::LOST_ROWS {
             return Ok(());
@@ -474,7 +474,7 @@ impl<'a> BackfillDraft<'a> {
         let lost = background::run(move || newest_lost_rows(&tables, &plan, plan.sources.ids().skip(known_count)));
         for (id, newest) in lost.await.map_err(ClassifiedError::internal)? {
             self.source(id).newest_missing = newest;
-            self.warnings.push(LostRows::warning(&target.sources[id].name));
+            self.warnings.push(LostRows::warning(&target.sources[id]));
         }
         Ok(())
     }

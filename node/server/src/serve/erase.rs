@@ -13,8 +13,8 @@ pub(super) async fn erase(
     request: v1::EraseRequest,
     deadline: Instant,
 ) -> Result<v1::EraseResponse, ClassifiedError> {
-    let prepared = node.erasures.prepare(keys_of(request.keys), deadline).await?;
-    let index = if request.dry_run { None } else { Some(node.erasures.erase(&prepared, deadline).await?) };
+    let mut prepared = node.erasures.prepare(keys_of(request.keys), deadline).await?;
+    let index = if request.dry_run { None } else { Some(node.erasures.erase(&mut prepared, deadline).await?) };
     Ok(v1::EraseResponse {
         control_index: index.map(|index| index.0),
         keys: prepared.key_count as u32,

@@ -309,7 +309,7 @@ fn retention_warning(source: &SourcePlan, cursor: &LoaderCursor) -> Option<Strin
         _ => String::new(),
     };
     match source.past.lost_rows {
-        Some(LostRows { restored: None, .. }) => Some(LostRows::warning(&source.name) + &retained),
+        Some(LostRows { restored: None, .. }) => Some(LostRows::warning(source) + &retained),
         // A snapshot has replaced the deleted records.
         Some(lost) if retained.is_empty() && cursor.ledger.topic.newest_lost <= Some(lost.newest) => None,
         _ => cursor.retained_rows.map(|_| {

@@ -1,5 +1,5 @@
-//! Records in the control log that a source with `row_key` has lost changes to retention, and that an operator has
-//! restored its rows (`docs/internals/protocols.md`, section U, rule R8).
+//! Records in the control log that a table or a source with `row_key` has lost records to retention, and that an
+//! operator has restored its rows (`docs/internals/protocols.md`, section U, rule R8).
 
 use std::time::Instant;
 
@@ -14,18 +14,19 @@ use super::NodeTables;
 use crate::services::DEFAULT_ACTIVATION;
 
 impl NodeTables {
-    /// Flags a source whose loader on this node has found a loss that `plan` lacks.
+    /// Flags a source whose loader on this node has found a loss that `plan` lacks. The control entry cancels a
+    /// running backfill, because the flags cannot wait for its end.
     pub(super) async fn record_new_loss(&self, plan: &Plan) {
-        // A control entry would cancel a user's backfill.
-        if plan.requested_backfill().is_some() {
-            return;
-        }
         let found = self.loaders.lock().keys().find_map(|source| Some((*source, self.unrecorded_loss(plan, *source)?)));
         let Some((source, lost)) = found else { return };
 
-        let name = &plan.sources[source].name;
+        let lossy = &plan.sources[source];
+        let name = &lossy.name;
         match self.services.activate(&self.entry(plan, source, lost), plan.revision(), DEFAULT_ACTIVATION).await {
-            Ok(_) => tracing::warn!("{}", LostRows::warning(name)),
+            Ok(_) if plan.requested_backfill().is_some() => {
+                tracing::warn!("{}; recording this has cancelled the running backfill", LostRows::warning(lossy));
+            }
+            Ok(_) => tracing::warn!("{}", LostRows::warning(lossy)),
             Err(error) => tracing::info!(source = name, %error, "the loss of records is recorded later"),
         }
     }
@@ -33,13 +34,13 @@ impl NodeTables {
     /// Ends the partial coverage of a source that has got a new snapshot.
     ///
     /// # Errors
-    /// The source has no `row_key`, a backfill is running, or the change was not activated in time.
+    /// The source has no topic, a backfill is running, or the change was not activated in time.
     pub async fn complete(&self, name: &str, deadline: Instant) -> Result<(), ClassifiedError> {
         self.services.plans.format_level().require(FormatLevel::LOST_ROWS, "--complete")?;
         let plan = self.services.plans.latest();
-        let Some(source) = plan.sources.id_of(name).filter(|source| plan.sources.has_row_key(*source)) else {
+        let Some(source) = plan.sources.id_of(name).filter(|source| plan.sources[*source].has_row_topic()) else {
             return Err(ClassifiedError::refused(format!(
-                "--complete needs a source with `row_key`, and `{name}` is a table"
+                "--complete needs a topic, and `{name}` is loaded from files"
             )));
         };
         let recorded = plan.sources[source].past.lost_rows.filter(|lost| lost.restored.is_none());
@@ -54,8 +55,12 @@ impl NodeTables {
     }
 
     fn unrecorded_loss(&self, plan: &Plan, source: SourceId) -> Option<LostRows> {
-        let served = plan.source(source).filter(|source| source.has_row_key() && !source.past.is_pending)?;
-        let newest = self.services.segment_logs.of(source).of_last(|head| head.cursor.ledger.topic.newest_lost)?;
+        let served = plan.source(source).filter(|source| source.has_row_topic() && !source.past.is_pending)?;
+        let newest = self.services.segment_logs.of(source).of_last(|head| {
+            // While a backfill loads the source, the loss may concern a topic that is not served yet.
+            let is_staged = head.cursor.ledger.stage.is_some() && plan.requested_backfill().is_some();
+            head.cursor.ledger.topic.newest_lost.filter(|_| !is_staged)
+        })?;
         served.past.lost_rows.is_none_or(|recorded| recorded.newest < newest).then_some(LostRows::up_to(newest))
     }
 

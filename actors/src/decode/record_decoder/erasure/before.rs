@@ -10,7 +10,7 @@ use featuregrid_protocol::table_log::TableRecord;
 
 use super::ErasureMatcher;
 use crate::decode::headers::RecordHeaders;
-use crate::decode::record::RawRecord;
+use crate::decode::record::{ParsedRecord, RawRecord};
 use crate::decode::record_decoder::erasure_state::precedes;
 use crate::decode::record_decoder::row_key::extract_row;
 use crate::decode::record_reader::source_of;
@@ -55,13 +55,30 @@ impl ErasureMatcher<'_> {
             || record.replaced().is_some_and(|old| self.erasure_in_image(&record.with_content(&old.record)).is_some())
     }
 
+    /// Like [`Self::has_erased_image`], for a row that was read from columns. `image` has the fields of the old row.
+    pub fn is_erased_image(&mut self, image: &ParsedRecord<'_>) -> bool {
+        self.erasure_of_image(image).is_some()
+    }
+
+    /// Whether an erasure removes this image from a row that was read from columns.
+    pub fn blanks_image(&mut self, image: &ParsedRecord<'_>) -> bool {
+        self.erasure_of_image(image).is_some_and(|erasure| {
+            erasure.reach.removes_before(self.reader.source_plan().import_name())
+                && precedes(self.reader, &erasure, image)
+        })
+    }
+
+    fn erasure_of_image(&mut self, image: &ParsedRecord<'_>) -> Option<Arc<Erasure>> {
+        self.state.filter.as_mut()?.find(&self.reader.plan, self.reader.source_plan(), image, &[]).cloned()
+    }
+
     /// The erasure that blanks the record's image, provided that the record precedes it.
     pub(crate) fn blanking_erasure(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
         let erasure = self.erasure_in_image(record)?;
         erasure.reach.removes_before(self.reader.source_plan().import_name()).then_some(erasure)
     }
 
-    /// The payload without its image, whoever that belongs to.
+    /// The payload without its image, whether or not the image has an erased key.
     pub(crate) fn blanked_payload(&self, record: &RawRecord<'_>) -> Option<Vec<u8>> {
         self.reader.before_images.as_ref()?.blank(&self.reader.extractor, record)
     }

@@ -1,0 +1,69 @@
+//! The keys whose last record was a dead letter, and so left an outdated row in the table. The rejected record may have
+//! changed a large value, so the loader must not carry that row's values over Debezium's placeholder
+//! (`docs/internals/protocols.md`, section T, rule R15).
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::key::KeyHash;
+
+/// Every segment stores the set, in at most 10 KiB.
+const KEYS_MAX: usize = 2048;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RejectedKeys {
+    /// 32 bits of the hash of each key.
+    hashes: BTreeSet<u32>,
+    /// Whether some keys did not fit, so that any key may be one of them.
+    has_overflowed: bool,
+}
+
+impl RejectedKeys {
+    pub fn insert(&mut self, key: &[u8]) {
+        if self.hashes.len() < KEYS_MAX {
+            self.hashes.insert(short_hash(key));
+        } else if !self.hashes.contains(&short_hash(key)) {
+            self.has_overflowed = true;
+        }
+    }
+
+    pub fn remove(&mut self, key: &[u8]) {
+        if !self.hashes.is_empty() {
+            self.hashes.remove(&short_hash(key));
+        }
+    }
+
+    #[must_use]
+    pub fn may_contain(&self, key: &[u8]) -> bool {
+        self.has_overflowed || self.hashes.contains(&short_hash(key))
+    }
+
+    /// The set with which a comparison begins. A comparison reads all records, and so finds the keys that did not fit.
+    #[must_use]
+    pub fn without_overflow(&self) -> Self {
+        Self { hashes: self.hashes.clone(), has_overflowed: false }
+    }
+}
+
+fn short_hash(key: &[u8]) -> u32 {
+    KeyHash::of(key).0 as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_key_may_be_rejected_after_an_overflow() {
+        let mut keys = RejectedKeys::default();
+        for number in (0..KEYS_MAX).chain([0]) {
+            keys.insert(&number.to_le_bytes());
+        }
+        assert!(!keys.may_contain(b"other"));
+
+        keys.insert(b"one more");
+        assert!(keys.may_contain(b"other"));
+        assert!(!keys.without_overflow().may_contain(b"other"));
+    }
+}

@@ -106,7 +106,7 @@ class WithCheckouts(LifeCycle):
 
 
 class WithWaitingCheckouts(WithCheckouts):
-    first_steps = (*LifeCycle.first_steps, AddCheckouts(waits=True))
+    first_steps = (*LifeCycle.first_steps, AddCheckouts(waits=True, are_orders_ahead=True))
 
 
 class WithCheckoutsBeforeTable(WithCheckouts):

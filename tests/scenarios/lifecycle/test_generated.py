@@ -93,7 +93,7 @@ def test_lookups_outlast_each_change(request, form):
     assert not outcome.fault, outcome
 
 
-@pytest.mark.parametrize("form, nodes, seeds", [("one_node", 1, range(1000, 1003)), ("three_nodes", 3, [1001])])
+@pytest.mark.parametrize("form, nodes, seeds", [("one_node", 1, range(1000, 1003)), ("three_nodes", 3, [1002])])
 def test_lookups_of_orders_are_equal_after_a_refill(request, form, nodes, seeds):
     counts = run_seeds(request.getfixturevalue(form), seeds, length=10, nodes=nodes, width=3, machine=WithCheckouts)
     for kind in KINDS.values():

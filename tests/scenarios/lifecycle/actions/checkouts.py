@@ -79,6 +79,11 @@ class AddCheckouts(OrderAction):
 
     has_table: bool = choice(True, False)
     waits: bool = choice(False, True)
+    # Orders that are dated ahead of the clock cause marks, and so hide the values that the loader finds.
+    are_orders_ahead: bool = choice(False, True)
+
+    def prepare(self, world):
+        world.orders.are_some_ahead = self.are_orders_ahead
 
     def run_on(self, world, views):
         if not (world.model.definitions.checkouts or world.backfill):

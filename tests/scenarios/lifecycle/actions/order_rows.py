@@ -2,7 +2,6 @@
 
 from ..orders.definitions import ORDERS
 from ..orders.topic import append, changed, new_order, send
-from ..world import require
 from .action import choice
 from .order_changes import OrderAction
 
@@ -77,7 +76,8 @@ class CompareOrders(OrderAction):
         for key in self.keys:
             send(world, key, new_order(world))
         if (summary := load(world, **{self.flag: True})) and not self.keys:
-            require(summary.last_load.changed == summary.last_load.deleted == 0, "orders: comparison differs", summary)
+            is_equal = summary.last_load.changed == summary.last_load.deleted == 0
+            world.expect(is_equal, "orders: comparison differs", summary)
 
 
 class CompleteOrders(OrderAction):

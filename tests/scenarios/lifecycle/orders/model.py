@@ -85,6 +85,8 @@ class Orders:
     undated: dict = field(default_factory=dict)
     # The newest time of any order that may have counted. A read that is not after it may be rounded.
     newest: float = NEVER
+    # Whether some new orders are dated ahead of the clock, within `max_skew`.
+    are_some_ahead: bool = True
 
     def in_topic(self, until=inf):
         records = (record for record, (_, time) in zip(self.records, self.sent, strict=True) if time <= until)

@@ -25,7 +25,8 @@ TICK_SECONDS = 0.002
 def new_order(world):
     number = world.model.next_number()
     parties = PARTIES["customer"][number % 3], PARTIES["merchant"][number // 2 % 3]
-    time = int(world.deployment.now()) - AGES[number % len(AGES)]
+    ages = AGES if world.orders.are_some_ahead else AGES[:-1]
+    time = int(world.deployment.now()) - ages[number % len(ages)]
     return Order(*parties, amount=10 + number * 137 % 890, tip=number, time=time)
 
 

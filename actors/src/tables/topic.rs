@@ -21,7 +21,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
-use super::version_clock::VersionClock;
+use super::version_clock::{USUAL_TRANSIT, VersionClock};
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of, topic_changes};
 use crate::decode::RawRecord;
@@ -126,7 +126,9 @@ impl TableLoader {
 
     /// The clock that assigns times to the versions of an undated table, for the records after `from`.
     pub(super) fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
-        VersionClock::new(self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time), from.at_end, now)
+        let newest_version = self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time);
+        let transit = if self.has_topic_ledger() { USUAL_TRANSIT } else { Span(0) };
+        VersionClock::new(newest_version, from.at_end, transit, now)
     }
 
     /// Loads the records between `from` and the end of the topic.

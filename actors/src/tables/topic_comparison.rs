@@ -108,7 +108,7 @@ impl TableLoader {
         if self.has_topic_ledger() {
             topic_ledger.rejected_keys = std::mem::take(&mut comparison.rejected_keys);
         }
-        comparison.since = resume_from.map(|from| self.version_clock(from, reading.end.at_end).newest());
+        comparison.since = resume_from.map(|from| self.version_clock(from, reading.end.at_end).earliest_arrival());
         if self.is_being_added_again() && self.has_topic_ledger() {
             let now = ports.now().max(self.head.load_time);
             topic_ledger.unfollowed.extend(TimeRange { oldest: self.head.load_time, newest: now });

@@ -365,7 +365,8 @@ impl LookupEvaluator {
 
         // The answer is final. `missed` has one bit for each lookup.
         event.missed |= u32::from(is_miss) << lookup;
-        let is_backdated = step == LookupStep::FirstLoad && !is_miss;
+        // Even a miss in the first load is a guess, because the row may have been deleted since the event.
+        let is_backdated = step == LookupStep::FirstLoad;
         event.backdated |= u32::from(is_backdated) << lookup;
         // The live loader leaves these to a repair, whose fill reports how many events they concern.
         let lacks_versions = is_backdated || coverage == VersionCoverage::Unknown;

@@ -122,7 +122,16 @@ def test_payment_before_the_known_versions_gets_the_first_load_with_a_flag(shop,
     assert shop.refilled() == (20, ["inexact_input"])
     assert "2 events are older than the versions" in shop.warnings("enriched")
     shop.apply(PRICES, looking_up("prices", "price", backdate=False))
-    assert shop.found() == (0, [])
+    # The lost record may have been that of the missing row.
+    assert shop.found() == (0, ["inexact_input"] if has_lost_version else [])
+
+
+def test_miss_before_the_known_versions_is_flagged(shop):
+    # Compaction has left only the tombstone of a row that the payment should have found.
+    shop.payments.produce([payment(now() - DAY)])
+    shop.prices.produce([price("tea", None)])
+    shop.start(PRICES, PRICED)
+    assert shop.repaired() == shop.refilled() == (0, ["inexact_input"])
 
 
 def test_payment_from_the_time_in_which_its_table_was_removed_is_flagged(shop):

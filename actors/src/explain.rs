@@ -115,6 +115,8 @@ pub struct EntityReplay {
     reached: BTreeMap<PartitionId, LogCursor>,
     /// An upper bound on the times of the events that an approximate lookup may have assigned to the wrong entity.
     doubtful_until: Timestamp,
+    /// The evaluation time from which no changing row has an unknown join key or event time.
+    placed_from: Timestamp,
     /// The places of the current rows in the listing, by their row keys.
     listed_rows: BTreeMap<Vec<u8>, (Timestamp, PartitionId, RowPlace)>,
 }
@@ -151,6 +153,7 @@ impl EntityReplay {
             listing: EventListing::default(),
             reached: BTreeMap::new(),
             doubtful_until: Timestamp::MIN,
+            placed_from: Timestamp::MIN,
             listed_rows: BTreeMap::new(),
         }
     }
@@ -233,6 +236,7 @@ impl EntityReplay {
         let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
         let doubts = counters.filter_map(|ids| ids.newest_event_in(deltas));
         self.doubtful_until = doubts.fold(self.doubtful_until, Timestamp::max);
+        self.placed_from = self.placed_from.max(self.plan.source_of(view).rows_placed_from(view, deltas));
     }
 
     /// Removes the listed record that a new record with this `row_key` replaces, if there is one.
@@ -352,8 +356,9 @@ impl EntityReplay {
         let results = self.query.result.map_or(0..view.features.len(), |result| result..result + 1);
         let mut features = results.flat_map(|result| view.features_behind(result));
         // Flag the result if a window still covers an event that may have gone to the wrong entity.
+        let time = explanation.reading.evaluation_time;
         let is_in_doubt =
-            features.any(|feature| explanation.reading.evaluation_time < feature.whole_after(self.doubtful_until));
+            time < self.placed_from || features.any(|feature| time < feature.whole_after(self.doubtful_until));
         for reading in explanation.reading.readings.iter_mut() {
             reading.inexact_input |= is_in_doubt;
         }

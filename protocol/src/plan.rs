@@ -60,7 +60,7 @@ pub(crate) use coverage::first_whole_time;
 pub use coverage::{CoverageStart, FeatureCoverage, LostRows};
 pub use derived_feature::{DerivedFeature, FormulaInput, RequestValue};
 pub use derived_source::{DerivationGraph, DerivedPast, DerivedPlan, LookupInput, LookupPlan};
-pub use doubts::DoubtCounters;
+pub use doubts::{ConfirmedSnapshots, DoubtCounters, NewestDoubt};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use erasure::{ErasureRules, FallbackKey, FormerKeys, NamedKey, RecordKeys};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};

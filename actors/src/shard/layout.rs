@@ -19,7 +19,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{
-    FeaturePlan, FormulaInput, LadderLevel, MissingPolicy, Plan, ViewPlan, Window, WindowShift,
+    DoubtCounters, FeaturePlan, FormulaInput, LadderLevel, MissingPolicy, Plan, ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -81,6 +81,8 @@ pub(crate) struct FeatureLayout {
     /// Set if the value can be computed from the [`crate::aggregate::BasicStatistics`] of the window at the evaluation
     /// time, which is the fast path.
     pub(crate) basic: Option<BasicSlots>,
+    /// With `row_key`, the ids that count the rows whose join key or event time is unknown.
+    pub(crate) unplaced_rows: Option<DoubtCounters>,
     /// The first evaluation time at which the feature has all its events. Earlier values have partial coverage.
     pub(crate) whole_from: Timestamp,
     /// How far back the feature's windows extend; `None` if that is unbounded.
@@ -270,6 +272,7 @@ fn feature_layout(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape], feature:
         shift: feature.shift,
         basic,
         marks,
+        unplaced_rows: view.counter_ids(&view.ladders[feature.ladder]).filter(|_| shape.has_retractions),
         own: main_window,
         baseline: baseline.map(|baseline| access(baseline.window, None)),
         answer,

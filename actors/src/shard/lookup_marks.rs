@@ -7,11 +7,12 @@
 //! The column is not enough if the looked-up value is part of the entity's key, because the row may then have gone to
 //! the wrong entity. Such an event is a *doubt*, and flags the feature for all entities. Every range must see the
 //! doubts, so they are counted in the partition positions: in `counters.views`, under ids that belong to no real view.
+//! A changing row whose join key or event time is unknown is counted in the same way.
 
 use std::cell::Cell;
 
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{DoubtCounters, FeaturePlan, Plan, ViewPlan};
+use featuregrid_protocol::plan::{DoubtCounters, FeaturePlan, NewestDoubt, Plan, ViewPlan};
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::time::Timestamp;
 
@@ -78,7 +79,7 @@ pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositio
         }
 
         let served_counters =
-            || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)));
+            || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|ladder| view.counter_ids(ladder)));
         let mut counters = std::mem::take(&mut position.counters);
         counters.views.retain(|id, _| served_counters().any(|doubts| doubts.contains(*id)));
         *position = PartitionPosition { counters, ..PartitionPosition::start(*last) };
@@ -100,8 +101,8 @@ pub(super) struct RangeDoubts<'r> {
     plan: &'r Plan,
     source: SourceId,
     positions: &'r PartitionPositions,
-    /// The last ladder's counters and the result of [`Self::newest_event`], which all features of the ladder share.
-    cached: Cell<Option<(DoubtCounters, Option<Timestamp>)>>,
+    /// The last ladder's counters and the result of [`Self::newest`], which all features of the ladder share.
+    cached: Cell<Option<(DoubtCounters, Option<NewestDoubt>)>>,
 }
 
 impl<'r> RangeDoubts<'r> {
@@ -113,24 +114,30 @@ impl<'r> RangeDoubts<'r> {
     /// Whether any entity of the range may lack an event of the feature, or have one of another entity.
     #[inline]
     pub(super) fn affect(&self, feature: &FeatureLayout, time: Timestamp) -> bool {
-        let Some(marks) = &feature.marks else { return false };
+        let Some(marks) = &feature.marks else { return self.may_lack_row(feature, time) };
         let Some(counters) = marks.doubt_counters else { return false };
         // From `whole_after` on, the newest doubt has left the feature's windows.
-        self.newest_event(counters).is_some_and(|newest| time < marks.feature.whole_after(newest))
+        self.newest(counters).is_some_and(|newest| time < marks.feature.whole_after(newest.event_time()))
     }
 
-    /// An upper bound on the event times of a ladder's doubts.
-    fn newest_event(&self, counters: DoubtCounters) -> Option<Timestamp> {
+    /// Whether the feature may lack a changing row whose join key or event time is unknown.
+    #[inline]
+    pub(super) fn may_lack_row(&self, feature: &FeatureLayout, time: Timestamp) -> bool {
+        let newest = feature.unplaced_rows.and_then(|counters| self.newest(counters));
+        newest.is_some_and(|newest| time < newest.placed_from(self.plan.sources[self.source].past.snapshots))
+    }
+
+    fn newest(&self, counters: DoubtCounters) -> Option<NewestDoubt> {
         if let Some((_, newest)) = self.cached.get().filter(|(cached, _)| *cached == counters) {
             return newest;
         }
 
         // `live` maps a backfill's virtual partition to the real one, so the doubts of past events count too.
         let of_source = self.positions.iter().filter(|(partition, _)| partition.live().source() == self.source);
-        let from_positions = of_source.filter_map(|(_, position)| counters.newest_event_in(&position.counters));
+        let from_positions = of_source.filter_map(|(_, position)| counters.newest_in(&position.counters));
         // A replay for a training set records its doubts in the plan instead.
         let from_training =
-            self.plan.source(self.source).and_then(|source| counters.newest_event_among(&source.past.derived.doubts));
+            self.plan.source(self.source).and_then(|source| counters.newest_among(&source.past.derived.doubts));
         let newest = from_positions.chain(from_training).max();
         self.cached.set(Some((counters, newest)));
         newest

@@ -329,6 +329,7 @@ impl ShardReader<'_> {
                 Some(feature)
                     if has_values
                         && !is_too_old
+                        && !doubts.may_lack_row(feature, reported_time)
                         && let Some(reading) = self.scratch.basic_reading(feature, reported_time) =>
                 {
                     readings.append_small(reading);

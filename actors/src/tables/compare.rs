@@ -289,9 +289,14 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
                 self.handle_orphan(newest)?;
             }
             Some(newest) if newest.effect == RowEffect::Void => self.reject(&newest.record)?,
-            // The checksum does not cover carried values, which the stored row may lack.
+            // The checksum does not cover carried values, which the stored row may lack. So an equal record is appended
+            // too, but does not count as a change.
             Some(newest) if newest.carried == CarriedValues::Complete && newest.effect != RowEffect::Delete => {
-                self.put(newest, stored_checksum.is_none())?;
+                if newest.effect.checksum() == stored_checksum {
+                    self.push(RECORDS, &newest.record)?;
+                } else {
+                    self.put(newest, stored_checksum.is_none())?;
+                }
             }
             // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
             Some(newest) if newest.effect.checksum() == stored_checksum => {}

@@ -423,10 +423,11 @@ impl TrainingQueries {
         self.add_missing_events(facts);
     }
 
-    /// Records the *doubts* of derived sources in the plan. A doubt is an event that an approximate lookup may have
-    /// assigned to the wrong entity.
+    /// Records the *doubts* in the plan. A doubt is an event that an approximate lookup may have assigned to the wrong
+    /// entity, or a changing row whose entity or time is unknown.
     fn add_doubts(&mut self, facts: &HistoryFacts) {
-        for source in self.plan.derivations().derived_sources() {
+        let changing = Vec::from_iter(self.plan.sources.ids().filter(|source| self.plan.sources.has_row_key(*source)));
+        for source in self.plan.derivations().derived_sources().into_iter().chain(changing) {
             // Doubts are counted in `counters.views` under special ids. The ids of real views are copied too, which is
             // harmless.
             let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());

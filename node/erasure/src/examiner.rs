@@ -69,6 +69,8 @@ pub(crate) struct ObjectExaminer<'a> {
     sinks: BTreeMap<String, Option<SinkObjects<'a>>>,
     /// The index that was read last, which usually describes the next file too.
     import_index: Option<(ObjectKey, Bytes)>,
+    /// See [`crate::ErasureFindings::keyless_sources`].
+    pub(crate) keyless_sources: BTreeSet<SourceId>,
 }
 
 /// The result for the records of one object.
@@ -103,6 +105,7 @@ impl<'a> ObjectExaminer<'a> {
             fills: BTreeMap::new(),
             sinks: BTreeMap::new(),
             import_index: None,
+            keyless_sources: BTreeSet::new(),
         }
     }
 
@@ -254,6 +257,9 @@ impl<'a> ObjectExaminer<'a> {
             }
             finder.inherited_until = inherited_until;
             read(&mut finder)?;
+            if finder.has_keyless_record {
+                self.keyless_sources.insert(examined.source());
+            }
 
             let is_rewrite = finder.search.is_none();
             if is_rewrite && let Some(fills) = finder.fills {

@@ -1,7 +1,8 @@
 //! The result of a search for keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use featuregrid_protocol::ids::SourceId;
 use serde::{Deserialize, Serialize};
 
 /// The counts of a search, by storage location. None of the texts contains a searched key.
@@ -13,6 +14,10 @@ pub struct ErasureFindings {
     pub mentions: BTreeMap<String, u64>,
     /// The objects that could not be read, and so may contain further matches.
     pub problems: Vec<String>,
+    /// The sources with stored changes whose join key is unknown, because Debezium has left it out. Only the search of
+    /// the object store finds these, so they are never sent to another node.
+    #[serde(skip)]
+    pub keyless_sources: BTreeSet<SourceId>,
 }
 
 impl ErasureFindings {
@@ -34,6 +39,7 @@ impl ErasureFindings {
             self.add_mentions(place, count);
         }
         self.problems.extend(other.problems);
+        self.keyless_sources.extend(other.keyless_sources);
     }
 }
 

@@ -242,6 +242,7 @@ impl RunningPass<'_> {
             Ok(report) => {
                 self.findings.add_found(key, report.found);
                 self.findings.add_mentions(key, report.mentions);
+                self.findings.keyless_sources.append(&mut self.examiner.keyless_sources);
             }
             Err(error) => self.note_problem(key, error)?,
         }

@@ -43,6 +43,8 @@ pub(crate) struct RecordFinder<'a, 's> {
     pub(crate) inherited_until: Option<Offset>,
     pub(crate) found: RemainsByOffset,
     pub(crate) mentions: u64,
+    /// Whether a search has met a change whose join key is unknown.
+    pub(crate) has_keyless_record: bool,
 }
 
 pub(crate) fn decoder(plan: &Arc<Plan>, partition: PartitionId) -> RecordDecoder {
@@ -60,6 +62,7 @@ impl<'a> RecordFinder<'a, '_> {
             inherited_until: None,
             found: RemainsByOffset::new(),
             mentions: 0,
+            has_keyless_record: false,
         }
     }
 
@@ -83,6 +86,7 @@ impl<'a> RecordFinder<'a, '_> {
         if may_be_mention && self.search.is_some_and(|search| search.is_in_record(record)) {
             self.mentions += 1;
         }
+        self.has_keyless_record |= self.search.is_some() && self.decoder.has_uncarried_key(record);
         Ok(())
     }
 

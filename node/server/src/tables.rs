@@ -9,6 +9,7 @@
 //!
 //! `commands` answers `featuregrid tables` for the whole cluster, and `holds` pauses loaders for an erasure. `ports`
 //! and `logged_rows` do the I/O of `loader`. `topic_samplers` measures the lag, and `lost_rows` flags lost changes.
+//! `unplaced_rows` warns of changes that lack their join key.
 
 mod commands;
 mod holds;
@@ -17,6 +18,7 @@ mod logged_rows;
 mod lost_rows;
 mod ports;
 mod topic_samplers;
+pub(crate) mod unplaced_rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -250,8 +250,9 @@ fn progress(node: &NodeBackfill) -> String {
 fn summary(status: &BackfillStatus) -> Option<String> {
     let records = status.nodes.iter().map(|node| node.records_done).max()?;
     let rejected_rows = status.nodes.iter().map(|node| node.rejected_rows).max().filter(|rows| *rows > 0);
-    let suffix = rejected_rows
-        .map(|rows| format!("; the new views rejected {} rows, for a null key or a wrong type", thousands(rows)));
+    let suffix = rejected_rows.map(|rows| {
+        format!("; the new views rejected {} rows, for a null or unknown key, or a wrong type", thousands(rows))
+    });
     Some(format!("the backfill has read {} records{}", thousands(records), suffix.unwrap_or_default()))
 }
 

@@ -63,9 +63,9 @@ enum TablesCommand {
         /// Withdraw the stale rows: those whose file is gone, or whose new row is rejected.
         #[arg(long)]
         prune: bool,
-        /// Confirm that a new snapshot has restored the rows that retention had deleted.
+        /// Confirm that a new snapshot has sent all rows again.
         ///
-        /// This ends the partial coverage of the table or source.
+        /// This ends the flags for records that retention has deleted, and for join keys that Debezium has left out.
         #[arg(long)]
         complete: bool,
         #[command(flatten)]

@@ -18,7 +18,8 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{
-    DerivedPast, EarlierFormat, FeaturePlan, KnownVersions, LostRows, Plan, SourcePast, SourcePlan, ViewPlan,
+    ConfirmedSnapshots, DerivedPast, EarlierFormat, FeaturePlan, KnownVersions, LostRows, Plan, SourcePast, SourcePlan,
+    ViewPlan,
 };
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -158,6 +159,7 @@ struct StoredSourcePast {
     /// An upper bound on the times of the events that the topic had deleted before the source was added.
     newest_deleted: Timestamp,
     lost_rows: Option<LostRows>,
+    snapshots: ConfirmedSnapshots,
     /// The offset after the first load of a table.
     first_load_end: Option<Offset>,
     /// The time of the first load of a source with `row_key`.
@@ -196,6 +198,7 @@ impl StoredPast {
                     newest_deleted: served.past.newest_deleted,
                     // Files that replace the history have no first load, and may have all rows.
                     lost_rows: served.past.lost_rows.filter(|_| loads.first_load_end(id).is_some()),
+                    snapshots: served.past.snapshots,
                     first_load_end: loads.first_load_end(id),
                     versions_from: loads.versions_from(plan, id),
                     known_versions: loads.known_versions(id),
@@ -251,6 +254,7 @@ impl StoredPast {
                 import,
                 newest_deleted,
                 lost_rows,
+                snapshots,
                 first_load_end,
                 versions_from,
                 known_versions,
@@ -264,6 +268,7 @@ impl StoredPast {
                 import,
                 newest_deleted,
                 lost_rows,
+                snapshots,
                 first_load_end,
                 versions_from,
                 known_versions,

@@ -92,7 +92,7 @@ pub(super) fn next_plan_with(
         plan.cover_from_start();
     }
     if let ControlChange::LostRows { source, lost, .. } = entry.change {
-        plan.sources[source].past.lost_rows = Some(lost);
+        plan.sources[source].past.note_lost_rows(lost);
     }
     remember_earlier_rules(&mut plan, previous, at);
     Ok(plan.activated_at(level, at))

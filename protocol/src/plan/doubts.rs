@@ -20,13 +20,17 @@
 //! ```
 //!
 //! The ids of a new ladder have another prefix, so a repair effectively resets the counters.
+//!
+//! A source with `row_key` has doubts too: rows whose join key or event time Debezium has left out. Only a new snapshot
+//! places them, so their low bits hold the number of the snapshots that had been confirmed when the row was loaded.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{LadderPlan, ViewPlan};
+use super::{LadderPlan, SourcePlan, ViewPlan};
 use crate::ids::ViewId;
 use crate::position::PartitionCounters;
 use crate::time::{Span, Timestamp};
@@ -64,13 +68,25 @@ impl DoubtCounters {
     /// An upper bound on the event times of the ladder's doubts in `counters`, or `None` if there are no doubts.
     #[must_use]
     pub fn newest_event_in(self, counters: &PartitionCounters) -> Option<Timestamp> {
-        counters.views.range(self.ids()).next_back().map(|(id, _)| DoubtPeriod::of_id(*id).end())
+        self.newest_in(counters).map(NewestDoubt::event_time)
     }
 
-    /// Like [`Self::newest_event_in`], for a set of counter ids.
     #[must_use]
-    pub fn newest_event_among(self, ids: &BTreeSet<ViewId>) -> Option<Timestamp> {
-        ids.range(self.ids()).next_back().map(|id| DoubtPeriod::of_id(*id).end())
+    pub fn newest_in(self, counters: &PartitionCounters) -> Option<NewestDoubt> {
+        counters.views.range(self.ids()).next_back().map(|(id, _)| NewestDoubt(*id))
+    }
+
+    /// Like [`Self::newest_in`], for a set of counter ids.
+    #[must_use]
+    pub fn newest_among(self, ids: &BTreeSet<ViewId>) -> Option<NewestDoubt> {
+        ids.range(self.ids()).next_back().copied().map(NewestDoubt)
+    }
+
+    /// The id that counts a changing row which was loaded at `load_time` without its join key or event time.
+    #[must_use]
+    pub fn of_unplaced_row(self, snapshots: ConfirmedSnapshots, load_time: Timestamp) -> ViewId {
+        let earlier_snapshots = if load_time >= snapshots.last { snapshots.count } else { 0 };
+        ViewId(self.0 | u64::from(earlier_snapshots).min(DAY_MASK))
     }
 
     /// All counter ids of the ladder. A greater id has a later period.
@@ -84,6 +100,37 @@ impl DoubtCounters {
             DoubtPeriod::UntilRepair => ViewId(self.0 | UNTIL_REPAIR),
         }
     }
+}
+
+/// The greatest of a ladder's counter ids that has counted a doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NewestDoubt(ViewId);
+
+impl NewestDoubt {
+    /// In a derived source, an upper bound on the event times of the doubts.
+    #[must_use]
+    pub fn event_time(self) -> Timestamp {
+        DoubtPeriod::of_id(self.0).end()
+    }
+
+    /// In a source with `row_key`, the evaluation time from which all rows are placed.
+    #[must_use]
+    pub fn placed_from(self, snapshots: ConfirmedSnapshots) -> Timestamp {
+        let precedes_last_snapshot = self.0.0 & DAY_MASK < u64::from(snapshots.count);
+        if precedes_last_snapshot { snapshots.last } else { Timestamp::MAX }
+    }
+}
+
+/// How often an operator has confirmed that a snapshot has sent all rows of a source again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmedSnapshots {
+    pub count: u32,
+    /// The time of the last confirmation.
+    pub last: Timestamp,
+}
+
+impl ConfirmedSnapshots {
+    pub const NONE: Self = Self { count: 0, last: Timestamp::MIN };
 }
 
 /// The event times that one counter covers.
@@ -123,9 +170,26 @@ impl ViewPlan {
         // A measure has `marks` if it depends on a lookup. Measure 0 counts all rows of the view, so it depends only on
         // the key and the filter.
         self.measures.first()?.marks?;
+        self.counter_ids(ladder)
+    }
 
+    /// Like [`Self::doubt_counters`], for a view of any source.
+    #[must_use]
+    pub fn counter_ids(&self, ladder: &LadderPlan) -> Option<DoubtCounters> {
         let name = format!("doubts {} {}", self.name, ladder.columns.first()?.since.0);
         Some(DoubtCounters(xxh3_64(name.as_bytes()) & !DAY_MASK))
+    }
+}
+
+impl SourcePlan {
+    /// The evaluation time from which `view` lacks none of the changing rows that `counters` have counted as unplaced.
+    #[must_use]
+    pub fn rows_placed_from(&self, view: &ViewPlan, counters: &PartitionCounters) -> Timestamp {
+        if !self.has_row_key() {
+            return Timestamp::MIN;
+        }
+        let doubts = view.ladders.iter().filter_map(|ladder| view.counter_ids(ladder)?.newest_in(counters));
+        doubts.map(|newest| newest.placed_from(self.past.snapshots)).fold(Timestamp::MIN, Timestamp::max)
     }
 }
 
@@ -141,6 +205,19 @@ mod tests {
         assert!(ids.iter().all(|id| counters.contains(*id)));
         assert_eq!(ids.map(|id| id.0), [0x1c0_0000, 0x1c0_0000, 0x1c0_0001, 0x1ff_ffff], "snapshots store these ids");
         let ends = [Timestamp(DAY.0 - 1), Timestamp(DAY.0 - 1), Timestamp(2 * DAY.0 - 1), Timestamp::MAX];
-        assert_eq!(ids.map(|id| counters.newest_event_among(&BTreeSet::from([id]))), ends.map(Some));
+        assert_eq!(ids.map(|id| counters.newest_among(&BTreeSet::from([id])).unwrap().event_time()), ends);
+    }
+
+    #[test]
+    fn snapshot_places_only_the_rows_that_were_loaded_before_its_confirmation() {
+        let counters = DoubtCounters(7 << 22);
+        let [first, second] = [1, 2].map(|count| ConfirmedSnapshots { count, last: Timestamp(10 * i64::from(count)) });
+        let placed_from =
+            |known, load_time, now| NewestDoubt(counters.of_unplaced_row(known, load_time)).placed_from(now);
+        assert_eq!(placed_from(ConfirmedSnapshots::NONE, Timestamp(5), ConfirmedSnapshots::NONE), Timestamp::MAX);
+        assert_eq!(placed_from(first, Timestamp(15), first), Timestamp::MAX);
+        // The row is counted live, or by a later rebuild.
+        assert_eq!(placed_from(first, Timestamp(15), second), Timestamp(20));
+        assert_eq!(placed_from(second, Timestamp(15), second), Timestamp(20));
     }
 }

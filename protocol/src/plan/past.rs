@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DerivedPast, LatenessClock, LostRows, Plan, RecordFormat, RecordKeys, SourcePlan};
+use super::{ConfirmedSnapshots, DerivedPast, LatenessClock, LostRows, Plan, RecordFormat, RecordKeys, SourcePlan};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
@@ -29,8 +29,9 @@ pub struct SourcePast {
     pub clock_floor: Timestamp,
     /// An upper bound on the times of the events that the topic had already deleted when the source was added.
     pub newest_deleted: Timestamp,
-    /// With `row_key`, this takes the place of `newest_deleted`.
+    /// In a table and with `row_key`, this takes the place of `newest_deleted`.
     pub lost_rows: Option<LostRows>,
+    pub snapshots: ConfirmedSnapshots,
     /// Whether the definitions in force lack the source, because only a backfill has added it or because it was
     /// removed.
     pub is_pending: bool,
@@ -75,6 +76,21 @@ pub struct KnownVersions {
     pub gap: TimeRange,
 }
 
+impl SourcePast {
+    /// Applies a control entry that reports a loss or, with `restored`, confirms a snapshot.
+    pub(crate) fn note_lost_rows(&mut self, lost: LostRows) {
+        if let Some(last) = lost.restored {
+            self.snapshots = ConfirmedSnapshots { count: self.snapshots.count + 1, last };
+        }
+
+        // A further snapshot does not extend the partial coverage of a loss that an earlier one has restored.
+        let is_known = |known: LostRows| known.restored.is_some() && known.newest >= lost.newest;
+        if lost.restored.is_none() || !self.lost_rows.is_some_and(is_known) {
+            self.lost_rows = Some(lost);
+        }
+    }
+}
+
 impl Default for SourcePast {
     fn default() -> Self {
         Self {
@@ -84,6 +100,7 @@ impl Default for SourcePast {
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,
             lost_rows: None,
+            snapshots: ConfirmedSnapshots::NONE,
             is_pending: false,
             was_removed: false,
             unserved_stages: BTreeSet::new(),

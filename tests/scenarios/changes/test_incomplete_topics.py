@@ -128,7 +128,7 @@ def test_table_flags_the_rows_that_lost_records_may_have_changed(shop, when):
         assert "--complete" in shop.apply(*parts)
     else:
         shop.node.start().ready()
-        until("the loss is recorded", lambda: "--complete" in shop.warnings("prices"))
+        assert "--complete" in str(shop.sync("prices")["warnings"])
     shop.sync("prices")
     assert shop.read("prices", "item=tea") == (1 if when == "in an outage" else None, PARTIAL)
     assert shop.read("prices", "item=cup") == (3, [])

@@ -51,6 +51,11 @@ def test_status_and_backfill_name_the_absent_path_and_their_advice_works(servers
     assert "orders: total: `after.total` has stopped occurring" in problem
     assert node.metric("featuregrid_fields_absent_total") == 1
 
+    # A control entry resets the report, and the next record without the path brings it back.
+    node.command("erase", "user_id=nobody")
+    change("1", amount=5)
+    until("the status names the path again", lambda: "after.total" in str(node.status()["input_problems"]))
+
     assert "`after.amount` is absent from 3 of 4 rows" in apply(ORDERS.replace("after.total", "after.amount"))
     apply(ORDERS.replace(TOTAL, BOTH))
     assert read(node, "bought", user_id="u1") == {"spend": 15}

@@ -11,7 +11,7 @@ import pytest
 from derived_shop import now, text_of
 from kafka_topics import Topic
 from mock_registry import MockRegistry, avro_record, serialize_avro
-from servers import WAIT, featuregrid, json_lines
+from servers import WAIT, featuregrid, json_lines, until
 from shop_tables import read, sync
 
 DEFINITIONS = """project: shop
@@ -159,6 +159,54 @@ def test_value_without_a_previous_version_flags_what_depends_on_it(servers, on_e
     reads = [("bought", "customer_id=c1"), ("from_app", "customer_id=c1"), ("latest", "id=1")]
     assert not any(flags_of(node, *it) for it in reads)
     assert node.total("dead_lettered") == node.metric("featuregrid_retractions_unmatched_total") == 0
+
+
+@pytest.mark.parametrize("when", ["from the start", "from the log", "from the history"])
+def test_unknown_join_key_flags_the_whole_view_until_a_snapshot_is_confirmed(servers, when):
+    by_channel = """  sold:
+    entity: channel
+    source: orders
+    missing: empty
+    features: { all: { count: true, window: lifetime } }
+"""
+    whole = DEFINITIONS.replace("entities: { ", "entities: { channel: { join_keys: [via] }, ") + by_channel
+    whole = whole.replace("      channel:", "      via: { path: payload.details.via }\n      channel:")
+    columns = WHOLE | {"details": '{"via": "app"}'}
+    folder, file = servers.path("store"), servers.write("whole.yaml", whole)
+    store = f"file://{folder}"
+    if when != "from the start":
+        node = start(servers, "--history-every", "1s" if when == "from the history" else "1h", store=store)
+        push(node, order("c1", columns), order("c1", UNCHANGED))
+        if when == "from the history":
+            until("the history has the changes", lambda: any(folder.glob("history/source=orders/*/*.parquet")))
+        node.command("apply", file, *WAIT)
+    else:
+        node = start(servers, "--history-every", "1s", definitions=whole, store=store)
+        push(node, order("c1", UNCHANGED))
+    node.command("snapshot", "wait", *WAIT)
+    node.kill()
+    node.flags = [it if it != "1h" else "1s" for it in node.flags]
+    node.start().ready()
+    sync(node)
+    in_doubt = now()
+    assert flags_of(node, "sold", "via=app") == {"all": INEXACT}
+    for command in (["tables"], ["erase", "via=app", "--dry-run"]):
+        assert "orders --complete" in node.command(*command, "-o", "json").stdout, command
+    assert "belong to no key" in node.command("erase", "verify", "via=other", "-o", "json").stdout
+
+    push(node, order("c1", columns))
+    assert "--complete" not in node.command("tables", "sync", "orders", "--complete", "-o", "json").stdout
+    for rebuild in ([], ["--rebuild", "sold"]):
+        node.command("apply", file, *rebuild, *WAIT)
+        assert (read(node, "sold", via="app"), flags_of(node, "sold", "via=app")) == ({"all": 1}, {})
+    spine = servers.write_lines("spine.jsonl", [{"via": "app", "as_of": text_of(it)} for it in (in_doubt, now())])
+    output = servers.path("set.jsonl")
+    featuregrid("training-set", file, "--events", store, "--views", "sold", *WAIT, "--spine", spine, "-o", output)
+    assert [it.get("flags") for it in json_lines(output.read_text())] == [{"all": INEXACT}, None]
+
+    node.command("push", "orders", "--key", "2", as_json(order("c1", UNCHANGED)))
+    sync(node)
+    assert flags_of(node, "sold", "via=app") == {"all": INEXACT}
 
 
 def test_value_is_not_carried_over_a_dead_letter(servers, kafka):

@@ -98,11 +98,11 @@ impl RecordDecoder {
         self.chunk.position.max = self.chunk.position.max.max(cursor.max);
     }
 
-    /// Takes the doubt counters of a decoder for the history or an import. In the other two arrangements, the result is
-    /// empty. Call this before `cut`.
+    /// Takes the doubts about records from before the backfill began. A derived source has such records only in its
+    /// history and its imports, while changing rows also come from the log. Call this before `cut`.
     pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
         let mut doubts = PartitionCounters::default();
-        if self.prepared.is_none() {
+        if self.prepared.is_none() || self.source_plan().has_row_key() {
             doubts.views = std::mem::take(&mut self.chunk.open.deltas.views);
         }
         doubts

@@ -43,17 +43,29 @@ impl RecordDecoder {
     /// The latest erasure, if a change lacks a field that an erased join key is computed from. Only the row's previous
     /// version can then tell whose row it is. The record's schemas must be loaded.
     pub(crate) fn erasure_of_unavailable_key(&self, record: &RawRecord<'_>) -> Option<&Erasure> {
-        let erasures = &self.plan().erasures;
-        let latest = erasures.all().last().filter(|_| self.source_plan().has_row_key())?;
+        let latest = self.plan().erasures.all().last().filter(|_| self.source_plan().has_row_key())?;
         if !self.needs_carried_header(record) {
             return None;
         }
 
         let unavailable = self.unavailable_slots(record);
+        self.erased_key_slots().any(|slot| unavailable.contains(&slot)).then_some(latest)
+    }
+
+    /// Whether a stored change belongs to no erased key only because no value was carried for that key. The record's
+    /// schemas must be loaded.
+    #[must_use]
+    pub fn has_uncarried_key(&self, record: &RawRecord<'_>) -> bool {
+        let mut fields = Vec::new();
+        record.headers.last(RecordHeaders::CARRIED).is_some()
+            && self.reader.extractor.payload(record, &mut fields).is_ok()
+            && self.erased_key_slots().any(|slot| fields.get(slot).is_some_and(DecodedField::is_uncarried))
+    }
+
+    /// The fields from which the erased join keys are computed.
+    fn erased_key_slots(&self) -> impl Iterator<Item = FieldSlot> {
         let keys = self.source_plan().past.keys.declared.iter();
-        let mut key_slots =
-            keys.filter(|key| erasures.join_keys().contains(&key.join_key)).flat_map(|key| key.value.slots());
-        key_slots.any(|slot| unavailable.contains(&slot)).then_some(latest)
+        keys.filter(|key| self.plan().erasures.join_keys().contains(&key.join_key)).flat_map(|key| key.value.slots())
     }
 
     fn unavailable_slots(&self, record: &RawRecord<'_>) -> Vec<FieldSlot> {

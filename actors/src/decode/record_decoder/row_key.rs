@@ -128,6 +128,9 @@ impl ChangeClassifier<'_> {
             }
         };
 
+        if outcome != RecordOutcome::Unmatched || self.row_key.changed_row.is_some() {
+            self.count_if_unplaced(&event);
+        }
         if outcome.is_accepted() || self.row_key.changed_row.is_some() {
             self.advance_clock(&event);
             inspect(&ParsedRecord {
@@ -144,7 +147,35 @@ impl ChangeClassifier<'_> {
         self.reader.extractor.rewrite(&mut fields);
         invalidate_placeholders(&mut fields);
         self.advance_clock(event);
-        self.classify_unlinked(&ParsedRecord { fields: &fields, ..*event }, false)
+        let event = ParsedRecord { fields: &fields, ..*event };
+        let outcome = self.classify_unlinked(&event, false);
+        self.count_if_unplaced(&event);
+        outcome
+    }
+
+    /// Counts a *doubt* for each view that cannot place the classified row, because Debezium has left out a value. No
+    /// single entity can carry the flag for such a row, so the doubt flags the whole view.
+    fn count_if_unplaced(&mut self, event: &ParsedRecord<'_>) {
+        let changed_row = self.row_key.changed_row.as_ref();
+        if changed_row.is_some_and(|row| row.is_deleted) || !event.fields.iter().any(DecodedField::is_uncarried) {
+            return;
+        }
+
+        let source = self.reader.source_plan();
+        let is_uncarried = |slot: usize| event.fields[slot].is_uncarried();
+        // The event time follows the declared fields.
+        let affects_all_views = changed_row.is_none() || is_uncarried(source.fields.len());
+        let views = self.reader.plan.views.iter().filter(|view| view.source == self.reader.partition.source());
+        for view in views {
+            let lacks_key = view.keys.iter().flat_map(|(_, key)| key.slots()).any(is_uncarried);
+            if !(affects_all_views || lacks_key) {
+                continue;
+            }
+            for counters in view.ladders.iter().filter_map(|ladder| view.counter_ids(ladder)) {
+                let id = counters.of_unplaced_row(source.past.snapshots, event.log_timestamp);
+                self.chunk.open.deltas.views.entry(id).or_default().rows += 1;
+            }
+        }
     }
 
     /// Applies the `remains` of an erased change: its times and link headers, which may still retract the previous

@@ -14,6 +14,7 @@ use tokio::time::timeout_at;
 use super::checks::{check_keys, require_level};
 use super::proposal::{erase_once, has_broken_hold};
 use super::{ErasureService, unknown_keys};
+use crate::tables::unplaced_rows::UnplacedRows;
 
 /// The longest wait for all nodes to apply the deletions of rows. Even a node that is behind does not return the erased
 /// entities.
@@ -45,6 +46,7 @@ impl ErasureService {
         let join_keys = checked.join_keys();
 
         let unknown = unknown_keys::warnings(&self.services, &plan, &checked.keys, deadline).await;
+        let unplaced = UnplacedRows::find(&self.services, &plan).await;
         let views = plan.views.iter().filter(|view| view.keys.iter().any(|(name, _)| join_keys.contains(name)));
         let sources = Vec::from_iter(plan.sources.iter().filter(|source| source.has_any_key(&join_keys)));
         Ok(PreparedErasure {
@@ -57,6 +59,7 @@ impl ErasureService {
                 unknown,
                 shared_record_warnings(&plan, &join_keys),
                 before_image_warnings(&plan, &join_keys),
+                unplaced.erasure_warnings(&join_keys),
             ]
             .concat(),
             has_changing_rows: sources.iter().any(|source| source.has_row_key()),

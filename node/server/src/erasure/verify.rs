@@ -57,6 +57,13 @@ impl ErasureService {
             Ok(names) => warnings.push(format!("the data folders of nodes that are down were not searched: {names}")),
             Err(error) => all.problems.push(format!("cannot list the nodes: {error}")),
         }
+        let plan = self.services.plans.latest();
+        for source in all.keyless_sources.iter().filter_map(|source| plan.source(*source)) {
+            warnings.push(format!(
+                "source `{}` has stored updates from which Debezium has left out the join key; they belong to no key, so no erasure removes them",
+                source.name
+            ));
+        }
 
         all.problems.truncate(LISTED_MAX);
         v1::VerifyErasureResponse {

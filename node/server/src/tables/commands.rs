@@ -19,6 +19,7 @@ use featuregrid_protocol::wire::v1;
 use futures_util::future::ready;
 use futures_util::stream::{FuturesUnordered, SelectAll, Stream, StreamExt as _};
 
+use super::unplaced_rows::UnplacedRows;
 use super::{CHECK_INTERVAL, NodeTables};
 use crate::routing::{LoaderStatus, TableReply, TableRequest};
 use crate::services::{LiveMember, REPLY_TIMEOUT};
@@ -72,7 +73,7 @@ impl NodeTables {
             return Vec::new();
         }
 
-        let statuses = self.all_statuses().await;
+        let (statuses, unplaced) = tokio::join!(self.all_statuses(), UnplacedRows::find(&self.services, &plan));
         // A table that is being added is defined only in the backfill's target plan.
         let summaries = plan.loaded_tables().map(|(defining_plan, table)| {
             let source = defining_plan.source_of(table);
@@ -99,7 +100,7 @@ impl NodeTables {
                 loader: loader.map(|(node, _)| node.clone()).unwrap_or_default(),
                 lag_micros: self.lag(&source.name).or(loader.map(|(_, status)| status.lag)).unwrap_or_default().0,
                 log_end: last.end,
-                warnings: warnings(source, &last.cursor),
+                warnings: [warnings(source, &last.cursor), unplaced.view_warnings(table.source)].concat(),
                 arrival_delay_micros: last.cursor.arrival_delay.map(|delay| delay.0),
                 last_load: last.cursor.ledger.report.map(last_load),
                 stale_rows: last.cursor.ledger.stale_rows,
@@ -123,10 +124,13 @@ impl NodeTables {
         loop {
             let index = self.services.plans.latest().index;
             let summary = self.load_everywhere(name, mode, policy, deadline).await?;
-            // A new plan restarts the loader, so the summary may be that of one which has not loaded yet.
-            if self.services.plans.latest().index == index {
+            // A new plan restarts the loader, so the summary may be that of one which has not loaded yet. If the load
+            // has found a loss, the plan that flags it is about to follow.
+            let plan = self.services.plans.latest();
+            if plan.index == index && self.unrecorded_loss(&plan, find(&plan, name)?).is_none() {
                 return Ok(summary);
             }
+            tokio::time::sleep(CHECK_INTERVAL).await;
             // Any extra work of `mode`, such as pruning, is done. A plain load suffices for the repetition.
             mode = LoadMode::Requested;
         }

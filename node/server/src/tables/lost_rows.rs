@@ -9,6 +9,7 @@ use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{LostRows, Plan};
+use featuregrid_protocol::time::Timestamp;
 
 use super::NodeTables;
 use crate::services::DEFAULT_ACTIVATION;
@@ -31,7 +32,7 @@ impl NodeTables {
         }
     }
 
-    /// Ends the partial coverage of a source that has got a new snapshot.
+    /// Ends the flags of a source that has got a new snapshot.
     ///
     /// # Errors
     /// The source has no topic, a backfill is running, or the change was not activated in time.
@@ -44,7 +45,9 @@ impl NodeTables {
             )));
         };
         let recorded = plan.sources[source].past.lost_rows.filter(|lost| lost.restored.is_none());
-        let Some(lost) = self.unrecorded_loss(&plan, source).or(recorded) else { return Ok(()) };
+        // Another node may know of unplaced rows, so a source with `row_key` records every snapshot.
+        let no_loss = plan.sources.has_row_key(source).then_some(LostRows::up_to(Timestamp::MIN));
+        let Some(lost) = self.unrecorded_loss(&plan, source).or(recorded).or(no_loss) else { return Ok(()) };
         if plan.requested_backfill().is_some() {
             return Err(ClassifiedError::refused("a backfill is running; repeat --complete when it has ended"));
         }
@@ -54,7 +57,7 @@ impl NodeTables {
         activated.map(drop).map_err(ClassifiedError::unavailable)
     }
 
-    fn unrecorded_loss(&self, plan: &Plan, source: SourceId) -> Option<LostRows> {
+    pub(super) fn unrecorded_loss(&self, plan: &Plan, source: SourceId) -> Option<LostRows> {
         let served = plan.source(source).filter(|source| source.has_row_topic() && !source.past.is_pending)?;
         let newest = self.services.segment_logs.of(source).of_last(|head| {
             // While a backfill loads the source, the loss may concern a topic that is not served yet.

@@ -83,7 +83,8 @@ pub enum ControlChange {
     },
     /// Erases keys. `definitions` repeats the active text.
     Erase { definitions: String, request: Box<ErasureRequest> },
-    /// Reports lost records of a table or a source with `row_key`, or confirms a new snapshot. `definitions` repeats the active text.
+    /// Reports lost records of a table or a source with `row_key`, or confirms a new snapshot. `definitions` repeats
+    /// the active text.
     LostRows { definitions: String, source: SourceId, lost: LostRows },
 }
 

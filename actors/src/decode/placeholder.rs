@@ -14,8 +14,9 @@ use super::record::RawRecord;
 
 pub(super) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
-/// The invalid value of an *uncarried* field: one that is unavailable, and has no previous value. Unlike the placeholder
-/// itself, it occurs only in records that a loader has completed, so older records decode as they always did.
+/// The invalid value of an *uncarried* field: one that is unavailable, and has no previous value. Unlike the
+/// placeholder itself, it occurs only in records that a loader has completed, so older records decode as they always
+/// did.
 pub(super) const UNCARRIED: &str = "__debezium_unavailable_value, without a previous value";
 
 /// The placeholder as text: plain, as the bytes of a `bytea` in base64 and in hexadecimal digits, and as a UUID.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
-use super::spool::{CarriedValues, ErasureState, KeyVisitor, RowEffect, SpooledRecord, sort_by_key};
+use super::spool::{CarriedValues, ErasureLink, KeyVisitor, RowEffect, SpooledRecord, sort_by_key};
 use super::topic_decoder::deleted_row;
 use super::trial::VersionDecoder;
 
@@ -70,10 +70,10 @@ impl<P: LoaderPorts> KeyVisitor for ValueCarrier<'_, P> {
     fn record(&mut self, current: &mut Self::State, mut row: SpooledRecord) -> Result<(), LoadError> {
         let is_adjacent =
             |old: &&SpooledRecord| old.origin == row.origin || self.partitions != TopicPartitions::WithGaps;
-        let is_erased = current.as_ref().is_some_and(|old| old.erasure == ErasureState::Erased);
+        let is_erased = current.as_ref().is_some_and(|old| old.erasure == ErasureLink::Erased);
         let previous = current.as_ref().filter(is_adjacent).filter(|_| !is_erased);
         let is_followed = row.origin == SpooledRecord::FOLLOWED_NEXT;
-        if is_erased && row.erasure == ErasureState::KeyUnavailable && !is_followed {
+        if is_erased && row.erasure == ErasureLink::KeyUnavailable && !is_followed {
             let SpooledRecord { key, origin, time, was_read, .. } = row;
             row = SpooledRecord { origin, time, was_read, ..deleted_row(key, None) };
         }
@@ -90,7 +90,7 @@ impl<P: LoaderPorts> KeyVisitor for ValueCarrier<'_, P> {
         self.completed.push(row.key_order(), &row.to_bytes())?;
         match row.effect {
             _ if is_followed => {}
-            RowEffect::Delete if row.erasure == ErasureState::Erased => *current = Some(row),
+            RowEffect::Delete if row.erasure == ErasureLink::Erased => *current = Some(row),
             // A rejected record may have changed any value.
             RowEffect::Nothing | RowEffect::Delete => *current = None,
             RowEffect::Put { .. } | RowEffect::Void => *current = Some(row),

@@ -30,7 +30,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::ByteReader;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
-use super::spool::{CarriedValues, ErasureState, KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
+use super::spool::{CarriedValues, ErasureLink, KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
 use super::ties::TieBreaker;
 use super::topic_changes::OrphanRule;
 use super::writer::SegmentWriter;
@@ -348,7 +348,7 @@ impl<P: LoaderPorts> Merge<'_, P> {
 
     fn handle_orphan(&mut self, row: SpooledRecord) -> Result<(), LoadError> {
         // The version that named the row's owner is gone from the topic, and an erasure may have deleted the row.
-        if row.erasure == ErasureState::KeyUnavailable && row.carried == CarriedValues::Lacking {
+        if row.erasure == ErasureLink::KeyUnavailable && row.carried == CarriedValues::Lacking {
             return Ok(());
         }
 

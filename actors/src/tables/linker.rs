@@ -20,7 +20,7 @@ use featuregrid_protocol::table_log::{LoadReport, RecordVersion, RejectedKeys, S
 
 use super::TableLoader;
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{CarriedValues, ErasureState, RowEffect, SpooledRecord};
+use super::spool::{CarriedValues, ErasureLink, RowEffect, SpooledRecord};
 use super::trial::VersionDecoder;
 use crate::decode::{RawRecord, RecordHeaders, RowValues};
 
@@ -157,7 +157,7 @@ impl RowLinker {
     }
 
     fn continues_erased_row(&self, row: &SpooledRecord, stored: &StoredVersions) -> Result<bool, LoadError> {
-        Ok(row.erasure == ErasureState::KeyUnavailable && self.last_version(&row.key, stored)?.is_none())
+        Ok(row.erasure == ErasureLink::KeyUnavailable && self.last_version(&row.key, stored)?.is_none())
     }
 
     /// Carries the values that a followed record lacks, and counts its effect.

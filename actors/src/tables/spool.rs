@@ -59,7 +59,7 @@ pub(super) enum CarriedValues {
 
 /// How a record of a source with `row_key` relates to erasures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ErasureState {
+pub(super) enum ErasureLink {
     Unaffected,
     /// The record is the deletion that replaces an erased one.
     Erased,
@@ -74,7 +74,7 @@ pub(super) struct SpooledRecord {
     pub(super) key: Vec<u8>,
     pub(super) effect: RowEffect,
     pub(super) carried: CarriedValues,
-    pub(super) erasure: ErasureState,
+    pub(super) erasure: ErasureLink,
     /// Where the record comes from: a partition number, a file index, `OF_LOG` or `FOLLOWED_NEXT`.
     pub(super) origin: u32,
     /// When the row comes into force, in a table with a time column; or the record's timestamp in a topic. Otherwise
@@ -162,9 +162,9 @@ impl SpooledRecord {
             _ => CarriedValues::Complete,
         };
         let erasure = match input.array()? {
-            [0] => ErasureState::Unaffected,
-            [1] => ErasureState::Erased,
-            _ => ErasureState::KeyUnavailable,
+            [0] => ErasureLink::Unaffected,
+            [1] => ErasureLink::Erased,
+            _ => ErasureLink::KeyUnavailable,
         };
         let effect = match input.array()? {
             [0] => RowEffect::Nothing,

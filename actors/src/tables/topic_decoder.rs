@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{CarriedValues, ErasureState, RowEffect, SpooledRecord, deletion};
+use super::spool::{CarriedValues, ErasureLink, RowEffect, SpooledRecord, deletion};
 use super::trial::{VersionDecoder, skips_erased};
 use crate::decode::{RawRecord, RecordHeaders};
 
@@ -60,7 +60,7 @@ impl TopicDecoder {
                 && let Some(erasure) = self.versions.decoder.erasure_of_unavailable_key(&(&row.record).into())
                 && self.precedes(erasure, partition, record)
             {
-                row.erasure = ErasureState::KeyUnavailable;
+                row.erasure = ErasureLink::KeyUnavailable;
             }
             return Ok(Some(row));
         }
@@ -93,7 +93,7 @@ pub(super) fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledReco
         key,
         effect: RowEffect::Delete,
         carried: CarriedValues::NotNeeded,
-        erasure: ErasureState::Erased,
+        erasure: ErasureLink::Erased,
         origin: 0,
         time: Timestamp::MIN,
         was_read: false,

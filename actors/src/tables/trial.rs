@@ -22,7 +22,7 @@ use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ports::{LoadError, LoaderPorts};
-use super::spool::{CarriedValues, ErasureState, RowEffect, SpooledRecord};
+use super::spool::{CarriedValues, ErasureLink, RowEffect, SpooledRecord};
 use super::table_of;
 use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome, RowValues, checksum};
 use crate::schemas::NeededSchema;
@@ -81,7 +81,7 @@ impl VersionDecoder {
         SpooledRecord {
             key: self.last_key(),
             carried: CarriedValues::NotNeeded,
-            erasure: ErasureState::Unaffected,
+            erasure: ErasureLink::Unaffected,
             effect,
             origin,
             time,

@@ -10,8 +10,8 @@ use featuregrid_protocol::time::{Span, Timestamp};
 pub(super) const USUAL_TRANSIT: Span = Span::seconds(2);
 
 /// The clock of one load. A row is valid from the timestamp of its record, clamped to the period in which the record
-/// can have been sent. So an event sees the rows that came before it, and a producer's wrong clock cannot hide an update
-/// (trace T5 in `docs/internals/protocols.md`).
+/// can have been sent. So an event sees the rows that came before it, and a producer's wrong clock cannot hide an
+/// update (trace T5 in `docs/internals/protocols.md`).
 pub(super) struct VersionClock {
     /// The time of the newest version from earlier loads.
     newest_version: Timestamp,

@@ -10,7 +10,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::plan::Plan;
 
-use crate::import_images::WantedImages;
+use crate::import_images::{self, WantedImages};
 use crate::records::{RecordFinder, RemainsByOffset};
 
 #[derive(Clone, Copy)]
@@ -42,6 +42,23 @@ impl<'a> ImportFileEraser<'a> {
         // A record that only loses its before image is still imported.
         let records = finder.found.values().filter(|replacement| replacement.payload.is_none()).count() as u64;
         Ok(Some(RewrittenObject { content: encode(file, &block, &finder.found, &images)?, records }))
+    }
+
+    /// The numbers of the rows whose before image belongs to the keys. `opened` has the rows of `file`.
+    pub(crate) fn find_images(
+        self,
+        opened: &ImportBlock<'_>,
+        first_row: Offset,
+        file: &[u8],
+        wanted: WantedImages,
+    ) -> anyhow::Result<BTreeSet<Offset>> {
+        if !opened.has_image_columns() {
+            return Ok(BTreeSet::new());
+        }
+
+        let plan = &Arc::new(import_images::reading_before(self.plan, self.source));
+        let old_rows = ImportFileEraser { plan, ..self }.open(first_row, file)?;
+        import_images::find(self.plan, self.source, &old_rows, wanted)
     }
 
     pub(crate) fn open(self, first_row: Offset, file: &[u8]) -> anyhow::Result<ImportBlock<'a>> {

@@ -10,7 +10,6 @@ use featuregrid_files::event_files::{FileRecord, ImportBlock, RecordVisitor, Row
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 
-use crate::import_file::ImportFileEraser;
 use crate::records;
 
 #[derive(Clone, Copy)]
@@ -21,30 +20,21 @@ pub(crate) enum WantedImages {
     All,
 }
 
-impl ImportFileEraser<'_> {
-    /// The numbers of the rows whose image belongs to the keys. `opened` has the rows of `file`.
-    pub(crate) fn find_images(
-        self,
-        opened: &ImportBlock<'_>,
-        first_row: Offset,
-        file: &[u8],
-        wanted: WantedImages,
-    ) -> anyhow::Result<BTreeSet<Offset>> {
-        if !opened.has_image_columns() {
-            return Ok(BTreeSet::new());
-        }
-
-        let plan = &Arc::new(reading_before(self.plan, self.source));
-        let block = ImportFileEraser { plan, ..self }.open(first_row, file)?;
-
-        let decoder = records::decoder(self.plan, PartitionId::import(self.source));
-        let mut finder = ImageFinder { decoder, wanted, found: BTreeSet::new() };
-        block.read(0..block.row_count(), &mut finder)?;
-        Ok(finder.found)
-    }
+/// The numbers of the rows whose image belongs to the keys. `old_rows` must be read under [`reading_before`].
+pub(crate) fn find(
+    plan: &Arc<Plan>,
+    source: SourceId,
+    old_rows: &ImportBlock<'_>,
+    wanted: WantedImages,
+) -> anyhow::Result<BTreeSet<Offset>> {
+    let decoder = records::decoder(plan, PartitionId::import(source));
+    let mut finder = ImageFinder { decoder, wanted, found: BTreeSet::new() };
+    old_rows.read(0..old_rows.row_count(), &mut finder)?;
+    Ok(finder.found)
 }
 
-fn reading_before(plan: &Plan, id: SourceId) -> Plan {
+/// A plan under which the fields of source `id` are read from the old rows.
+pub(crate) fn reading_before(plan: &Plan, id: SourceId) -> Plan {
     let mut source = plan.sources[id].reading_before();
     for (field, declared) in source.fields.iter_mut().zip(&plan.sources[id].fields) {
         // A column that is named after the field has the new value, and must not be found.

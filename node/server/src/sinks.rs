@@ -135,8 +135,8 @@ impl NodeSinks {
     }
 
     /// Answers a status query. The query may also request a *resend*, in which a sink sends all its entities again.
-    /// From format level 3 on, `store_resend` writes such a request to the object store instead. Each query wakes the task
-    /// that polls for stored requests, so that the operator who waits for one sees it start at once.
+    /// From format level 3 on, `store_resend` writes such a request to the object store instead. Each query wakes the
+    /// task that polls for stored requests, so that the operator who waits for one sees it start at once.
     pub(crate) fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.resends.queried.notify_one();
         if let Some(sink) = &query.resend {

@@ -126,7 +126,8 @@ pub(crate) fn split<'p>(
 
     for groups_of_input in groups.chunk_by(|one, other| one.input == other.input) {
         let events = &inputs[groups_of_input[0].input];
-        // `FileGroup::read` sets the order of arrival for the records of a table, which must not apply to the next input.
+        // `FileGroup::read` sets the order of arrival for the records of a table, which must not apply to the next
+        // input.
         feed.order = options.order;
         // The schemas of a cluster's store also serve the files after it, which may be archives of the same topics.
         if let EventInput::History(reader) = events {

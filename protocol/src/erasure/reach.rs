@@ -12,8 +12,8 @@ pub struct ErasureReach {
     pub(crate) before_readers: Option<BTreeSet<String>>,
     /// For each partition with event ids, the newest time that an erased event can have.
     pub(crate) newest_events: BTreeMap<PartitionId, Timestamp>,
-    /// The sources with event ids that had events dated after the erasure, each with its newest event time. Copies of
-    /// such events are not covered.
+    /// The sources with event ids that had events dated after the erasure, each with its newest event time. The copy
+    /// of such an event is not covered.
     pub events_ahead: BTreeMap<SourceId, Timestamp>,
 }
 

@@ -2,9 +2,9 @@
 //! the scan's record limit, the newest records are preferred.
 //!
 //! The value needs the events from `bounds.from` to `bounds.to`. A partition's maximum event time only grows with
-//! the offset, so it tells where to start and stop. Reading starts where it reaches `skip_before`, which is early enough
-//! to see the originals of duplicates. Reading stops where it reaches `stop_after`, after which a needed event would
-//! have been rejected as late.
+//! the offset, so it tells where to start and stop. Reading starts where it reaches `skip_before`, which is early
+//! enough to see the originals of duplicates. Reading stops where it reaches `stop_after`, after which a needed event
+//! would have been rejected as late.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Warns of the changing rows whose join key or event time Debezium has left out (`docs/internals/protocols.md`, section
-//! T, rule R15). Such a row is missing from its entity, and no erasure can tell whose it is.
+//! Warns of the changing rows whose join key or event time Debezium has left out (`docs/internals/protocols.md`,
+//! section T, rule R15). Such a row is missing from its entity, and no erasure can tell whose it is.
 
 use std::collections::BTreeSet;
 

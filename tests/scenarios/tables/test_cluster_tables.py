@@ -133,12 +133,13 @@ def test_debezium_records_and_keys_in_avro(servers, shop):
 
     topic = Topic(shop.kafka, 2, {"cleanup.policy": "compact"}, "customers")
     nodes = shop.start(DEFINITIONS.replace("tables:\n", CUSTOMERS), "--schema-registry", registry.address)
+    flags = []
     for record, country in [
         (change("r", "DE"), "DE"),
         (change("u", "__debezium_unavailable_value"), "DE"),
         (change("u"), "NULL_VALUE"),
         (change("d"), "NOT_FOUND"),
-        (change("c", "__debezium_unavailable_value"), "NOT_FOUND"),
+        (change("c", "__debezium_unavailable_value"), "NULL_VALUE"),
         (change("c", "FR"), "FR"),
         # Only this tombstone has the new schema of the key (traces T11 and T12).
         (change("d") | {"key": wider_key({"id": 1}), "value": None}, "NOT_FOUND"),
@@ -146,9 +147,12 @@ def test_debezium_records_and_keys_in_avro(servers, shop):
         topic.produce([record])
         shop.sync("customers")
         assert [read(node, "customers", user_id=1)["country"] for node in nodes] == [country] * 3
+        flags.append(nodes[0].json("get", "customers", "user_id=1")[0].get("flags", {}).get("country", []))
+    # Only the insert has no previous version from which to take the value.
+    assert flags == [[]] * 4 + [["inexact_input"]] + [[]] * 2
     shop.sync("customers", flags=["--compare"])
     assert read(nodes[0], "customers", user_id=1)["country"] == "NOT_FOUND"
-    assert any("REPLICA IDENTITY FULL" in node.command("dlq", "ls", "-o", "json").stdout for node in nodes)
+    assert any("REPLICA IDENTITY FULL" in str(node.status()["input_problems"]) for node in nodes)
 
 
 def test_dated_vectors_have_the_bits_of_their_file_everywhere(servers, shop, package):

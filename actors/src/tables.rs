@@ -54,7 +54,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
 use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TopicLedger};
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,7 @@ pub use self::staging::TableStaging;
 pub use self::topic_compactor::TopicCompactor;
 pub use self::topic_eraser::{TopicEraser, TopicSurvey};
 pub use self::verdict::{SPILLED_CELL, UNCLEAR_BACKSLASHES};
+use self::version_clock::RecentVersions;
 
 /// Why a load runs, which determines how thorough it is. Later variants are more thorough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -112,6 +113,8 @@ pub struct TableLoader {
     /// The position that was discarded to force a comparison. After the comparison, the loader resumes following the
     /// topic there. `Unknown` if there is none, or if records may have been missed.
     followed: SourcePosition,
+    /// The end of the table log when the topic was last followed, and the newest versions up to there.
+    recent_versions: Option<(Offset, RecentVersions)>,
     /// Whether this loader has been at the end of the source.
     is_running: bool,
     /// A hash of the state of the source when it was refused, and the reason.
@@ -165,8 +168,17 @@ impl TableLoader {
         // Close the ledger's previous staged load, if any, and record the new one.
         staging::enter(&mut cursor.ledger, &plan, staging);
 
-        let mut loader =
-            Self { source: table.source, plan, ranges, staging, head, followed, is_running: false, refusal: None };
+        let mut loader = Self {
+            source: table.source,
+            plan,
+            ranges,
+            staging,
+            head,
+            followed,
+            recent_versions: None,
+            is_running: false,
+            refusal: None,
+        };
         loader.note_erasures();
         loader
     }

@@ -75,7 +75,7 @@ impl<P: LoaderPorts> KeyVisitor for ValueCarrier<'_, P> {
         let is_followed = row.origin == SpooledRecord::FOLLOWED_NEXT;
         if is_erased && row.erasure == ErasureLink::KeyUnavailable && !is_followed {
             let SpooledRecord { key, origin, time, was_read, .. } = row;
-            row = SpooledRecord { origin, time, was_read, ..deleted_row(key, None) };
+            row = SpooledRecord { origin, time, was_read, ..deleted_row(key) };
         }
 
         match (row.carried, previous) {

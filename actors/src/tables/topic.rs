@@ -21,10 +21,10 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
-use super::version_clock::{USUAL_TRANSIT, VersionClock};
+use super::version_clock::{RecentVersions, USUAL_TRANSIT, VersionClock};
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of, topic_changes};
-use crate::decode::RawRecord;
+use crate::decode::{RawRecord, RecordHeaders};
 
 /// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
 /// comparisons.
@@ -124,11 +124,20 @@ impl TableLoader {
         from.next != topic.ends && now - from.at_end > safe_absence && !enabled(Mutation::T2NeverCompares)
     }
 
+    /// An upper bound on the times of the versions that an undated table has.
+    pub(super) fn newest_version(&self) -> Timestamp {
+        self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time)
+    }
+
     /// The clock that assigns times to the versions of an undated table, for the records after `from`.
-    pub(super) fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
-        let newest_version = self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time);
+    fn version_clock(&mut self, from: &TopicCursor, now: Timestamp) -> VersionClock {
+        let versions = match self.recent_versions.take() {
+            // Otherwise a comparison or an erasure has added versions since.
+            Some((log_end, versions)) if log_end == self.head.end => versions,
+            _ => RecentVersions::up_to(self.newest_version()),
+        };
         let transit = if self.has_topic_ledger() { USUAL_TRANSIT } else { Span(0) };
-        VersionClock::new(newest_version, from.at_end, transit, now)
+        VersionClock::new(versions, from.at_end, transit, now)
     }
 
     /// Loads the records between `from` and the end of the topic.
@@ -168,12 +177,13 @@ impl TableLoader {
                 }
             }
 
-            let since = is_undated.then(|| clock.time(partition, record.log_timestamp));
-            if is_undated {
-                writer.cursor.ledger.versions.newest = Some(clock.newest());
-            }
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
-            if let Some(row) = decoder.decode(ports, partition, record, since)? {
+            if let Some(mut row) = decoder.decode(ports, partition, record)? {
+                if is_undated {
+                    let since = clock.time(partition, &row.key, record.log_timestamp);
+                    row.record.add_header(RecordHeaders::FIRST_TIMESTAMP, since.to_string());
+                    writer.cursor.ledger.versions.newest = Some(clock.newest());
+                }
                 writer.push_followed(row)?;
             }
 
@@ -189,9 +199,7 @@ impl TableLoader {
         };
 
         // The changes of a row must be applied in time order, even if they are in different partitions.
-        if (has_topic_ledger || plan.sources.has_row_key(source))
-            && ends.iter().filter(|(partition, end)| next[partition] < **end).count() > 1
-        {
+        if ends.iter().filter(|(partition, end)| next[partition] < **end).count() > 1 {
             let mut merge = PartitionMerge::new(ports.sort()?);
             ports
                 .read_topic(&next, &saved_fingerprints, ends, &mut |partition, record| merge.push(partition, record))?;
@@ -217,7 +225,13 @@ impl TableLoader {
         // Nodes measure the loader's lag by the stored position, so it must also pass offsets without a row, such as
         // transaction markers.
         let has_moved = saved_offsets != *ends;
-        if has_moved && has_topic_ledger { writer.finish() } else { writer.finish_unless_empty() }
+        if has_moved && has_topic_ledger {
+            writer.finish()?;
+        } else {
+            writer.finish_unless_empty()?;
+        }
+        self.recent_versions = Some((self.head.end, clock.into_versions()));
+        Ok(())
     }
 }
 

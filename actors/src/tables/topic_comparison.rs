@@ -108,7 +108,8 @@ impl TableLoader {
         if self.has_topic_ledger() {
             topic_ledger.rejected_keys = std::mem::take(&mut comparison.rejected_keys);
         }
-        comparison.since = resume_from.map(|from| self.version_clock(from, reading.end.at_end).earliest_arrival());
+        // The differences precede the records that are followed next.
+        comparison.since = resume_from.map(|from| from.at_end.min(reading.end.at_end).max(self.newest_version()));
         if self.is_being_added_again() && self.has_topic_ledger() {
             let now = ports.now().max(self.head.load_time);
             topic_ledger.unfollowed.extend(TimeRange { oldest: self.head.load_time, newest: now });
@@ -167,7 +168,7 @@ impl TableLoader {
                 first_times.entry(partition).or_insert(record.log_timestamp);
                 last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (partition, fingerprint)));
 
-                let Some(mut row) = decoder.decode(ports, partition, record, None)? else { return Ok(()) };
+                let Some(mut row) = decoder.decode(ports, partition, record)? else { return Ok(()) };
                 let precedes =
                     |offsets: &TopicOffsets| offsets.get(&partition).is_some_and(|next| record.offset < *next);
                 let will_be_followed = resume_from.is_some_and(|cursor| !precedes(&cursor.next));

@@ -28,26 +28,21 @@ impl TopicDecoder {
         Self { versions: VersionDecoder::new(plan, source, now), source, topic, row_header }
     }
 
-    /// Decodes a record into a row that is valid from `since`, if that is set. An erased record yields no row. With
-    /// `row_key` it yields a deletion instead, because the row's previous version may belong to a key that was not
-    /// erased.
+    /// Decodes a record into a row. An erased record yields no row. With `row_key` it yields a deletion instead,
+    /// because the row's previous version may belong to a key that was not erased.
     pub(super) fn decode(
         &mut self,
         ports: &impl LoaderPorts,
         partition: u32,
         record: &RawRecord<'_>,
-        since: Option<Timestamp>,
     ) -> Result<Option<SpooledRecord>, LoadError> {
         // The topic already has a placeholder instead of the record.
         if record.is_erased() {
             let key = self.row_header.as_ref().and_then(|name| record.headers.last(name));
-            return Ok(key.map(|key| deleted_row(key.to_vec(), since)));
+            return Ok(key.map(|key| deleted_row(key.to_vec())));
         }
 
         let mut copy = self.versions.content_of(record);
-        if let Some(time) = since {
-            copy.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
-        }
         self.versions.load_schemas(ports, &copy)?;
         self.blank_unwanted_image(partition, record, &mut copy);
 
@@ -69,7 +64,7 @@ impl TopicDecoder {
         // that it is rejected and has replaced no row.
         let row = self.versions.unquoted(|versions| versions.decode_of_topic(ports, copy))?;
         let has_row_key = self.row_header.is_some();
-        Ok((has_row_key && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key, since)))
+        Ok((has_row_key && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key)))
     }
 
     /// Whether a record was written before an erasure: by offset if the erasure recorded this topic's ends, and
@@ -84,11 +79,8 @@ impl TopicDecoder {
 }
 
 /// The deletion that replaces an erased record. A caller sets `origin` and `time` if it needs them.
-pub(super) fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
-    let mut record = deletion(&key);
-    if let Some(time) = since {
-        record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
-    }
+pub(super) fn deleted_row(key: Vec<u8>) -> SpooledRecord {
+    let record = deletion(&key);
     SpooledRecord {
         key,
         effect: RowEffect::Delete,

@@ -2,6 +2,7 @@
 
 use featuregrid_protocol::limits::{ROW_RECORD_BYTES_MAX, SEGMENT_BYTES};
 use featuregrid_protocol::table_log::TableRecord;
+use featuregrid_protocol::time::Span;
 use serde_json::json;
 
 use super::rig::{TableRig, hour};
@@ -68,6 +69,23 @@ fn an_unreadable_record_keeps_its_row_and_a_future_one_takes_it_out() {
     assert_eq!(sum_after(rig, [row(2, 20, 1)]), Some(1));
     assert_eq!(rig.load(LoadMode::Compare).unwrap().report.unwrap().rejected, 3);
     assert_eq!(sum_after(rig, [row(2, 30, 0)]), Some(31));
+}
+
+#[test]
+fn a_change_keeps_its_timestamp_after_a_later_change_of_another_row_was_loaded() {
+    let at = |millis: i64| hour(0) + Span(1000 * millis);
+    let rig = &mut loaded_rig();
+    let mut loader = rig.loader();
+    rig.timestamps = [(0, at(900)), (1, at(500)), (2, at(600))].into();
+    rig.now = at(1000);
+    for records in [vec![row(1, 1, -1)], vec![row(2, 10, -1), row(1, 2, -1)]] {
+        rig.topic.extend(records);
+        loader.load(&*rig, LoadMode::Periodic).unwrap();
+    }
+
+    let segment = rig.log.borrow().last().unwrap().clone();
+    let times = segment.records.iter().map(|record| RecordHeaders::new(&record.headers).first_timestamp());
+    assert_eq!(Vec::from_iter(times), [Some(at(500)), Some(at(900))]);
 }
 
 #[test]

@@ -48,6 +48,8 @@ pub(super) struct TableRig {
     pub(super) topic: Vec<TableRecord>,
     /// The offsets that the topic skips. With any, the topic is compacted.
     pub(super) removed: Vec<Offset>,
+    /// The timestamps of the topic's records by offset, where they differ from hour 0.
+    pub(super) timestamps: BTreeMap<Offset, Timestamp>,
     /// The time of all loads.
     pub(super) now: Timestamp,
     /// The offsets that each request for stored records has needed.
@@ -96,6 +98,7 @@ impl TableRig {
             writes: 0,
             topic: Vec::new(),
             removed: Vec::new(),
+            timestamps: BTreeMap::new(),
             now: hour(0),
             awaited: RefCell::default(),
             pauses: 0.into(),
@@ -119,7 +122,7 @@ impl TableRig {
         self.log.borrow().iter().map(|segment| segment.records.len()).sum()
     }
 
-    fn loader(&self) -> TableLoader {
+    pub(super) fn loader(&self) -> TableLoader {
         TableLoader::new(Arc::clone(&self.plan), self.plan.tables().next().unwrap(), 1, self.head(), None)
     }
 
@@ -271,6 +274,9 @@ impl LoaderPorts for TableRig {
     ) -> Result<(), LoadError> {
         let mut records =
             (0..).zip(&self.topic).skip(from[&0] as usize).filter(|(offset, _)| !self.removed.contains(offset));
-        records.try_for_each(|(offset, it)| take(0, &RawRecord { offset, log_timestamp: hour(0), ..it.into() }))
+        records.try_for_each(|(offset, it)| {
+            let log_timestamp = self.timestamps.get(&offset).copied().unwrap_or(hour(0));
+            take(0, &RawRecord { offset, log_timestamp, ..it.into() })
+        })
     }
 }

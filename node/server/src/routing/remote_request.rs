@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::{AnswerCharge, OwnedPage, RangePages};
 use featuregrid_actors::shard::{
@@ -30,6 +30,9 @@ use super::{
 
 /// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
+/// The other node gives up a tenth of the remaining time before the deadline, but at most this long. Otherwise its
+/// refusal would arrive too late, and the client would be told that no node answers.
+const REFUSAL_LEAD_MAX: Duration = Duration::from_millis(250);
 
 /// The wire form of a read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -116,13 +119,14 @@ impl RemoteQuery {
     pub(super) fn of(read: &RoutedRead, rows: &[usize], consistency: ReadConsistency) -> Self {
         let selection = |selected: &ResultSelection| (selected.view, selected.results.to_vec());
         let entity = |row: &usize| (read.entities[*row].key.to_vec(), read.entities[*row].as_of);
+        let remaining = read.deadline.saturating_duration_since(Instant::now());
         Self {
             selections: read.selections.iter().map(selection).collect(),
             sent: read.sent.iter().map(|sent| sent.rows(rows)).collect(),
             entities: rows.iter().map(entity).collect(),
             at_least: read.at_least.clone(),
             max_staleness: consistency.max_staleness(),
-            timeout: Span::from(read.deadline.saturating_duration_since(Instant::now())),
+            timeout: Span::from(remaining.saturating_sub(REFUSAL_LEAD_MAX.min(remaining / 10))),
         }
     }
 
@@ -134,7 +138,7 @@ impl RemoteQuery {
             sent: self.sent.into(),
             entities: self.entities.into_iter().map(|(key, as_of)| EntityLookup { key: key.into(), as_of }).collect(),
             at_least: self.at_least,
-            deadline: Instant::now() + std::time::Duration::from_micros(self.timeout.0.max(0).unsigned_abs()),
+            deadline: Instant::now() + Duration::from_micros(self.timeout.0.max(0).unsigned_abs()),
             ticket: None,
         };
         (read, self.max_staleness.map_or(ReadConsistency::Monotonic, ReadConsistency::BoundedStaleness))

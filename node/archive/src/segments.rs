@@ -21,7 +21,8 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
-use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableSegment};
+use featuregrid_protocol::limits::SEGMENT_BYTES;
+use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableRecord, TableSegment};
 use futures_util::future::{join, join_all};
 use parking_lot::{Condvar, Mutex, RwLock};
 
@@ -272,10 +273,18 @@ impl SegmentLog {
         let (needed, following) = join(self.segment_with(offset), prefetch).await;
 
         let mut segments = Vec::from_iter(needed?);
+        // Segments are compressed, so even a small one may be full.
+        let mut decoded_bytes = 0;
         // Use the prefetched segments only up to the first gap.
-        for segment in following.into_iter().flatten() {
-            if segments.last().is_some_and(|previous| previous.head.end == segment.head.first) {
-                segments.push(segment);
+        for encoded in following.into_iter().map_while(std::convert::identity) {
+            let Some(previous) = segments.last() else { break };
+            decoded_bytes += previous.records.iter().map(TableRecord::bytes).sum::<usize>();
+            if decoded_bytes >= SEGMENT_BYTES {
+                break;
+            }
+            match TableSegment::decode(&encoded) {
+                Ok(segment) if segment.head.first == previous.head.end => segments.push(segment),
+                _ => break,
             }
         }
         Ok(segments)
@@ -283,14 +292,14 @@ impl SegmentLog {
 
     /// Prefetches a segment. Returns `None` if it is large or unreadable, and the reader then requests it again when it
     /// gets there.
-    async fn small_segment(&self, first: Offset) -> Option<TableSegment> {
+    async fn small_segment(&self, first: Offset) -> Option<Arc<[u8]>> {
         let recent = self.known.lock().recent.remove(&first);
         let bytes = match recent {
             Some(bytes) => bytes,
             None => try_get(&*self.store, &self.key(first), Some(0..SegmentHead::USUAL_BYTES)).await.ok()??.bytes,
         };
         let is_whole = (bytes.len() as u64) < SegmentHead::USUAL_BYTES;
-        if is_whole { TableSegment::decode(&bytes).ok() } else { None }
+        is_whole.then_some(bytes)
     }
 
     /// Where the log continues after the lost segment with this offset.
@@ -398,6 +407,20 @@ mod tests {
         fn location(&self) -> String {
             self.0.location()
         }
+    }
+
+    #[tokio::test]
+    async fn prefetching_is_bounded_by_the_decoded_size() {
+        let log = SegmentLog::new(Arc::new(MemoryStore::default()), SourceId(0));
+        let record = TableRecord { payload: Some(vec![b'x'; SEGMENT_BYTES / 2]), ..TableRecord::default() };
+        for first in [0, 2, 4, 6] {
+            let head = SegmentHead { first, end: first + 2, ..SegmentHead::default() };
+            let segment = TableSegment { head, records: vec![record.clone()], ..TableSegment::default() };
+            let bytes = segment.encode(FormatLevel::FOUR).unwrap();
+            create(&*log.store, &log.key(first), bytes.into(), Duration::MAX).await.unwrap();
+        }
+        log.refresh().await.unwrap();
+        assert_eq!(log.segments_from(0).await.unwrap().len(), 2);
     }
 
     #[tokio::test]

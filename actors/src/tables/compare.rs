@@ -262,10 +262,8 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             records.accept_loaded(checksum);
         }
         let KeyRecords { mut usable, rejected, mut version_times, ends_with_rejection } = records;
-        match ends_with_rejection {
-            Some(true) => self.found.rejected_keys.insert(key),
-            Some(false) => self.found.rejected_keys.remove(key),
-            None => {}
+        if let Some(is_rejected) = ends_with_rejection {
+            self.found.rejected_keys.note(key, is_rejected);
         }
 
         let has_rejection = rejected.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);

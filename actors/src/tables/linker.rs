@@ -175,8 +175,8 @@ impl RowLinker {
             row = self.decoder(ports).carry(ports, row.record, previous.as_ref())?;
         }
         row.effect.count_in(&mut self.report);
-        if self.plan.sources[self.source].level >= FormatLevel::CARRIED_VALUES {
-            row.note_rejection(rejected);
+        if self.plan.sources[self.source].level >= FormatLevel::CARRIED_VALUES && !row.key.is_empty() {
+            rejected.note(&row.key, row.effect == RowEffect::Nothing);
         }
 
         // With `row_key`, `replace` remembers the row.

@@ -4,7 +4,7 @@
 //! loader sorts the records of both by key. A *dead letter* is a record that cannot be used.
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::table_log::{LoadReport, RejectedKeys, TableRecord};
+use featuregrid_protocol::table_log::{LoadReport, TableRecord};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -112,15 +112,6 @@ impl SpooledRecord {
     /// topic with the table, and then follows the topic from that position. The second step will copy this record, so
     /// the comparison skips its key.
     pub(super) const FOLLOWED_NEXT: u32 = u32::MAX - 1;
-
-    /// Updates the keys whose last record is rejected, given that this is the last record of its key so far.
-    pub(super) fn note_rejection(&self, rejected: &mut RejectedKeys) {
-        match self.effect {
-            RowEffect::Nothing if self.key.is_empty() => {}
-            RowEffect::Nothing => rejected.insert(&self.key),
-            RowEffect::Put { .. } | RowEffect::Delete | RowEffect::Void => rejected.remove(&self.key),
-        }
-    }
 
     pub(super) fn key_order(&self) -> u64 {
         KeyHash::of(&self.key).0

@@ -79,7 +79,8 @@ pub struct DerivedPast {
     /// Whether a training set uses the lookups that the cluster recorded, instead of computing them.
     pub is_recorded: bool,
     /// For a training set, the [`ViewPlan::doubt_counters`] that its records have raised. These count the events that
-    /// an approximate lookup may have assigned to the wrong entity.
+    /// an approximate lookup may have assigned to the wrong entity. A source with `row_key` uses this field too, for
+    /// its rows with an unknown join key or event time.
     pub doubts: BTreeSet<ViewId>,
 }
 

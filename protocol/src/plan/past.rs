@@ -77,6 +77,12 @@ pub struct KnownVersions {
 }
 
 impl SourcePast {
+    /// Whether a control entry has reported the loss of the records up to the time `newest`.
+    #[must_use]
+    pub fn has_recorded_loss(&self, newest: Timestamp) -> bool {
+        self.lost_rows.is_some_and(|recorded| recorded.newest >= newest)
+    }
+
     /// Applies a control entry that reports a loss or, with `restored`, confirms a snapshot.
     pub(crate) fn note_lost_rows(&mut self, lost: LostRows) {
         if let Some(last) = lost.restored {

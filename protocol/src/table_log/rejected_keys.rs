@@ -20,17 +20,20 @@ pub struct RejectedKeys {
 }
 
 impl RejectedKeys {
-    pub fn insert(&mut self, key: &[u8]) {
+    /// Notes whether the last record of a key is rejected.
+    pub fn note(&mut self, key: &[u8], is_rejected: bool) {
+        if is_rejected {
+            self.insert(key);
+        } else if !self.hashes.is_empty() {
+            self.hashes.remove(&short_hash(key));
+        }
+    }
+
+    fn insert(&mut self, key: &[u8]) {
         if self.hashes.len() < KEYS_MAX {
             self.hashes.insert(short_hash(key));
         } else if !self.hashes.contains(&short_hash(key)) {
             self.has_overflowed = true;
-        }
-    }
-
-    pub fn remove(&mut self, key: &[u8]) {
-        if !self.hashes.is_empty() {
-            self.hashes.remove(&short_hash(key));
         }
     }
 

@@ -46,7 +46,8 @@ impl TableLag {
             let is_served =
                 head.cursor.ledger.stage.is_none_or(|stage| !source.past.unserved_stages.contains(&stage.index));
             // Until a control entry flags a loss, the rows are only known to be right as of the time before it.
-            let is_loss_flagged = head.cursor.ledger.topic.newest_lost <= source.past.lost_rows.map(|lost| lost.newest);
+            let is_loss_flagged =
+                head.cursor.ledger.topic.newest_lost.is_none_or(|newest| source.past.has_recorded_loss(newest));
             if is_served && is_loss_flagged {
                 lag.note_segment(head);
             }

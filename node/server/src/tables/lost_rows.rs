@@ -64,7 +64,7 @@ impl NodeTables {
             let is_staged = head.cursor.ledger.stage.is_some() && plan.requested_backfill().is_some();
             head.cursor.ledger.topic.newest_lost.filter(|_| !is_staged)
         })?;
-        served.past.lost_rows.is_none_or(|recorded| recorded.newest < newest).then_some(LostRows::up_to(newest))
+        (!served.past.has_recorded_loss(newest)).then_some(LostRows::up_to(newest))
     }
 
     fn entry(&self, plan: &Plan, source: SourceId, lost: LostRows) -> ControlChange {

@@ -51,30 +51,33 @@ impl ErasureMatcher<'_> {
 
     /// Whether the record has the image of an erased key, even if that image cannot be blanked.
     pub fn has_erased_image(&mut self, record: &RawRecord<'_>) -> bool {
-        self.erasure_in_image(record).is_some()
-            || record.replaced().is_some_and(|old| self.erasure_in_image(&record.with_content(&old.record)).is_some())
+        self.erasure_of_payload_image(record).is_some()
+            || record
+                .replaced()
+                .is_some_and(|old| self.erasure_of_payload_image(&record.with_content(&old.record)).is_some())
     }
 
     /// Like [`Self::has_erased_image`], for a row that was read from columns. `image` has the fields of the old row.
     pub fn is_erased_image(&mut self, image: &ParsedRecord<'_>) -> bool {
-        self.erasure_of_image(image).is_some()
+        self.erasure_of_column_image(image).is_some()
     }
 
     /// Whether an erasure removes this image from a row that was read from columns.
     pub fn blanks_image(&mut self, image: &ParsedRecord<'_>) -> bool {
-        self.erasure_of_image(image).is_some_and(|erasure| {
+        self.erasure_of_column_image(image).is_some_and(|erasure| {
             erasure.reach.removes_before(self.reader.source_plan().import_name())
                 && precedes(self.reader, &erasure, image)
         })
     }
 
-    fn erasure_of_image(&mut self, image: &ParsedRecord<'_>) -> Option<Arc<Erasure>> {
+    /// The erasure of a key in an image that was read from columns.
+    fn erasure_of_column_image(&mut self, image: &ParsedRecord<'_>) -> Option<Arc<Erasure>> {
         self.state.filter.as_mut()?.find(&self.reader.plan, self.reader.source_plan(), image, &[]).cloned()
     }
 
     /// The erasure that blanks the record's image, provided that the record precedes it.
     pub(crate) fn blanking_erasure(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
-        let erasure = self.erasure_in_image(record)?;
+        let erasure = self.erasure_of_payload_image(record)?;
         erasure.reach.removes_before(self.reader.source_plan().import_name()).then_some(erasure)
     }
 
@@ -92,8 +95,8 @@ impl ErasureMatcher<'_> {
         if precedes(self.reader, &erasure, &event) { self.blanked_payload(record) } else { None }
     }
 
-    /// The latest erasure of a key in the record's image.
-    fn erasure_in_image(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
+    /// The latest erasure of a key in the image that the record's payload contains.
+    fn erasure_of_payload_image(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
         let filter = self.state.filter.as_mut()?;
         let reader = &mut *self.reader;
         reader.select_format(record.offset);

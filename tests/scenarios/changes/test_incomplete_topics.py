@@ -3,10 +3,10 @@
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
-from derived_shop import listing, now
+from derived_shop import client_of, listing, now
 from kafka_topics import Topic
 from priced_payments import ORDERS, PRICES, PricedPayments, grow, looking_up, order, payment, price
-from servers import WAIT, Servers, until
+from servers import PATIENCE_SECONDS, WAIT, Servers, until
 
 PARTIAL = ["partial_coverage"]
 
@@ -138,6 +138,32 @@ def test_table_flags_the_rows_that_lost_records_may_have_changed(shop, when):
     shop.prices.produce([price("tea", 2)])
     assert shop.sync("prices", "--accept", "--complete")["warnings"] == []
     assert [shop.read("prices", f"item={it}") for it in ("tea", "pot")] == [(2, []), (None, [])]
+
+
+def test_loss_cancels_a_backfill_that_would_delay_its_flags(shop, monkeypatch):
+    # The backfill of this table waits for the marker of its export.
+    fields = {"item": "item", "price": {"path": "price", "type": "int"}}
+    waiting = {"entity": "item", "files": {"connection": "exports", "path": "unfinished"}, "fields": fields}
+    exports = shop.servers.path("exports")
+    (exports / "unfinished").mkdir(parents=True)
+    (exports / "unfinished/a.csv").write_text("item,price\ntea,1\n")
+    monkeypatch.setenv("FEATUREGRID_CONNECTIONS__EXPORTS__URL", f"file://{exports}")
+    node = shop.start(ORDERS)
+    shop.sync("orders")
+    node.command("apply", shop.define(ORDERS, {"tables": {"items": waiting}}), "--detach")
+    node.stop()
+
+    shop.orders.produce(map(order, range(10)))
+    shop.orders.delete_records(9 / 10)
+    node.start().ready()
+    shop.sync("orders")
+    assert shop.read("ordered") == (1, PARTIAL)
+    until("the log names the backfill", lambda: "has cancelled the running backfill" in node.log())
+
+    shop.orders.produce(map(order, range(10)))
+    with client_of(node) as client:
+        client.sync_table("orders", accept=True, complete=True, timeout=PATIENCE_SECONDS)
+    assert shop.read("ordered") == (10, [])
 
 
 def test_max_staleness_refuses_only_the_rows_that_are_behind_their_topic(shop, s3):

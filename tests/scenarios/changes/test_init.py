@@ -127,6 +127,16 @@ def test_keys_that_identify_no_row_are_reported(servers, layout, message):
     assert message in featuregrid("init", write_changes(servers, layout), "-o", "-", check=False).stderr
 
 
+@pytest.mark.parametrize("name, is_reported", [("before-image", True), ("old", False)])
+def test_old_rows_of_dms_are_reported_unless_erasures_reach_them(servers, name, is_reported):
+    def layout(op, key, row):
+        key, payload = LAYOUTS["dms"](op, key, row)
+        return key, payload | {name: row}
+
+    warnings = featuregrid("init", write_changes(servers, layout), "-o", "-").stderr
+    assert (f"if `{name}` has the old row" in warnings) == is_reported
+
+
 def test_local_times_and_binary_uuids_follow_the_schema(servers):
     columns = {"created_at": NOON_MILLIS + 9 * 3_600_000, "customer_id": "AAECAwQFBgcICQoLDA0ODw=="}
     time = {"field": "created_at", "type": "int64", "name": "io.debezium.time.Timestamp"}

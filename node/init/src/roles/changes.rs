@@ -19,6 +19,7 @@ use crate::sample::{EventSample, SampledColumn};
 const CREATION_WORDS: [&str; 5] = ["creat", "insert", "placed", "ordered", "opened"];
 /// Words that mark a time as unsuitable, because a row would move between windows whenever it changes.
 const CHANGE_WORDS: [&str; 5] = ["update", "modif", "change", "delete", "last"];
+const DMS_MEMBERS: [&str; 4] = ["data", "metadata", "control", "old"];
 const COUNTED_AS_EVENTS: &str = "so each update counts as another event, and deleted rows still count";
 
 pub(super) struct RowRoles {
@@ -53,7 +54,20 @@ pub(super) fn layout(
         let warning = "an update of a primary key arrives without a delete, so the row would also stay under its old key; if primary keys change, publish a tombstone for each old one";
         sample.warnings.push(warning.to_owned());
     }
+    if layout == ChangeLayout::Dms {
+        sample.warnings.extend(before_image_warning(sample));
+    }
     Ok(Some(layout))
+}
+
+/// DMS sends the old row under a name that its task chooses, but only `old` is known to hold such a row.
+fn before_image_warning(sample: &EventSample) -> Option<String> {
+    let in_payload = sample.columns.iter().filter(|column| column.from == RecordPart::Payload);
+    let name =
+        in_payload.filter_map(|column| column.path.first()).find(|name| !DMS_MEMBERS.contains(&name.as_str()))?;
+    Some(format!(
+        "if `{name}` has the old row of a change, neither an erasure nor `keep_before: false` removes it; set `FieldName` to `old` in the task's `BeforeImageSettings`"
+    ))
 }
 
 /// Warns about events that may be flattened changes, which have no envelope to prove that.

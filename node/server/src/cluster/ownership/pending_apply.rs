@@ -36,8 +36,10 @@ pub enum ApplyError {
     /// The engine rejected the proposal.
     #[error(transparent)]
     Refused(#[from] ProposeError),
-    /// Other definitions were activated first.
-    #[error("other definitions were activated at the same time; check what they changed, then apply yours again")]
+    /// Another control entry was activated first.
+    #[error(
+        "another change was activated at the same time, such as other definitions, a repair, or the flags for records that a topic has lost; check `featuregrid plan` and `featuregrid tables`, then apply your definitions again"
+    )]
     Superseded,
     /// A node did not report its offsets, or the store was unavailable.
     #[error(

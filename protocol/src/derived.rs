@@ -19,8 +19,7 @@ use crate::value::Value;
 /// How a value differs from an exact read at the time of its event. If several marks apply, the last variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LookupMark {
-    /// The first lookup found no table row, but the retry after the lookup's `wait` did. The value is correct, but a
-    /// fill would not find it.
+    /// Only releases up to 0.3.0 write this mark, for the present row of a table that had none within `wait`.
     Awaited,
     /// The looked-up result was itself flagged as inexact, and a fill would get the same flag.
     Inexact,

@@ -234,16 +234,12 @@ mutations! {
     L7IncludesEvent => "l7_includes_event",
     /// A lookup reads whatever state the node has.
     L8AnyState => "l8_any_state",
-    /// A table that still misses after `wait` is not read at the present.
-    L9NoLastRead => "l9_no_last_read",
     /// A lookup that is out of range is null.
     L10OutOfRangeIsNull => "l10_out_of_range_is_null",
     /// The offsets of a parent do not stand for those of its derived sources.
     L11OwnOffsets => "l11_own_offsets",
     /// Records that were copied beyond an activation start no repair.
     L12TrustsOldSegment => "l12_trusts_old_segment",
-    /// A fill drops a row that only the last read had found.
-    L13DropsAwaited => "l13_drops_awaited",
     /// A live lookup sees the changes of rows that were made after its event.
     L17SeesLaterChange => "l17_sees_later_change",
     /// The list of one field of a sequence skips the records in which it is null.

@@ -33,11 +33,9 @@ pub const SCENARIO: Scenario = Scenario {
         Mutation::L6StartsWithoutMaximum,
         Mutation::L7IncludesEvent,
         Mutation::L8AnyState,
-        Mutation::L9NoLastRead,
         Mutation::L10OutOfRangeIsNull,
         Mutation::L11OwnOffsets,
         Mutation::L12TrustsOldSegment,
-        Mutation::L13DropsAwaited,
     ],
     expand: |seed| RunPlanBuilder::new("derived", seed).finish(),
 };

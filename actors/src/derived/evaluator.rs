@@ -15,14 +15,12 @@
 //! AtEvent     at the event's time
 //! AfterWait   at that time plus `wait`    a miss, if the lookup has a `wait`
 //! FirstLoad   the table's first load      a miss before the table's known versions
-//! PresentRow  the table's present row     a further miss, if the table is read at arrival times (only live)
 //! Later       the view's present values   a read at a time that the view does not cover (only live)
 //! ```
 //!
 //! A value that may differ from an exact read gets a *mark*. If several apply, the last in this list wins:
 //!
 //! ```text
-//! Awaited     correct, but found only by `PresentRow`, so a fill would miss it
 //! Inexact     approximate, and a fill would do no better
 //! Rounded     read at a rounded time
 //! Later       read at the present instead of the event's time
@@ -305,7 +303,7 @@ impl LookupEvaluator {
             LookupStep::AtEvent => Some(first_read),
             LookupStep::AfterWait => Some(LookupTime { at: first_read.at + wait, cutoff: first_read.cutoff + wait }),
             LookupStep::FirstLoad => view.versions.map(|versions| LookupTime::at(versions.first_load)),
-            LookupStep::PresentRow | LookupStep::Later | LookupStep::Done => None,
+            LookupStep::Later | LookupStep::Done => None,
         };
         Some(LookupRead { key, time, sent })
     }
@@ -354,7 +352,7 @@ impl LookupEvaluator {
             // The view cannot be evaluated at that time, so fall back to its present values.
             LookupStep::Later
         } else if is_miss && !is_rounded {
-            self.step_after_miss(lookup, view, step, is_absent && coverage == VersionCoverage::MayLackRow)
+            self.step_after_miss(lookup, step, is_absent && coverage == VersionCoverage::MayLackRow)
         } else {
             // Even a miss at a rounded time is final: the exact time may have had a value, which a repair will find.
             LookupStep::Done
@@ -373,8 +371,6 @@ impl LookupEvaluator {
         // All values of the lookup share two marks: one for the time of the read, and one from the inputs of its key.
         let time_mark = if step == LookupStep::Later || (lacks_versions && self.is_live) {
             Some(LookupMark::Later)
-        } else if step == LookupStep::PresentRow && !is_miss {
-            Some(LookupMark::Awaited)
         } else if self.is_live {
             is_rounded.then_some(LookupMark::Rounded)
         } else {
@@ -382,7 +378,7 @@ impl LookupEvaluator {
             (is_rounded || is_out_of_range || lacks_versions).then_some(LookupMark::Inexact)
         };
         let shared_mark = time_mark.max(flagged_mark(event, needs.iter().copied()));
-        Self::store_readings(event, view, readings, is_miss, shared_mark);
+        Self::store_readings(event, view, readings, shared_mark);
     }
 
     /// Stores the final readings of a lookup in its open inputs. Each new value gets at least `shared_mark`.
@@ -390,18 +386,16 @@ impl LookupEvaluator {
         event: &mut EventLookups,
         view: &LookedUpView,
         readings: Vec<FeatureReading>,
-        is_miss: bool,
         shared_mark: Option<LookupMark>,
     ) {
         for (result, reading) in view.results.iter().zip(readings) {
             let input = &mut event.inputs[result.input];
             let lacks_events = reading.partial_coverage && event.time >= result.whole_from;
-            let was_awaited = input.known.mark == Some(LookupMark::Awaited) && !enabled(Mutation::L13DropsAwaited);
             if !input.is_open {
                 continue;
             }
-            // The live loader saw data that this fill lacks, so keep the recorded value (trace L13).
-            if input.is_recorded && (lacks_events || (is_miss && was_awaited)) {
+            // The live loader saw data that this fill lacks, so keep the recorded value.
+            if input.is_recorded && lacks_events {
                 // Cap the mark, so that no further repair is requested.
                 input.known.mark = input.known.mark.min(Some(LookupMark::Inexact));
                 continue;
@@ -416,17 +410,11 @@ impl LookupEvaluator {
 
     /// The retry after a read has found nothing. `may_lack_row` means that the table may have had a row which its
     /// topic no longer contained.
-    fn step_after_miss(&self, lookup: usize, view: &LookedUpView, step: LookupStep, may_lack_row: bool) -> LookupStep {
+    fn step_after_miss(&self, lookup: usize, step: LookupStep, may_lack_row: bool) -> LookupStep {
         let plan = &self.derived.lookups[lookup];
-        let reads_present_row = view.arrival == ArrivalRule::SelectsRow
-            && self.is_live
-            && plan.wait > Span(0)
-            && !enabled(Mutation::L9NoLastRead);
         match step {
             LookupStep::AtEvent if plan.wait > Span(0) => LookupStep::AfterWait,
             LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row && plan.backdate => LookupStep::FirstLoad,
-            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row => LookupStep::Done,
-            LookupStep::AfterWait | LookupStep::FirstLoad if reads_present_row => LookupStep::PresentRow,
             _ => LookupStep::Done,
         }
     }
@@ -478,7 +466,8 @@ impl LookedUpView {
         let Some(versions) = self.versions else { return VersionCoverage::Complete };
         let cutoff = self.first_read(event).cutoff;
         match self.arrival {
-            ArrivalRule::SelectsRow if versions.gap.contains(cutoff) => VersionCoverage::Unknown,
+            ArrivalRule::Ignored => VersionCoverage::Complete,
+            _ if versions.gap.contains(cutoff) => VersionCoverage::Unknown,
             ArrivalRule::SelectsRow if cutoff < versions.from => VersionCoverage::MayLackRow,
             ArrivalRule::CutsOffChanges { .. } if cutoff < versions.first_load => VersionCoverage::Unknown,
             _ => VersionCoverage::Complete,

@@ -1,10 +1,10 @@
 //! The progress of the lookups for one event of a derived source.
 //!
-//! Each lookup reads a table or view, and produces one or more *inputs*. An input that is approximate or was found late
-//! has a *mark*. A *fill*, which recomputes the lookups of past events, starts from the values recorded earlier.
+//! Each lookup reads a table or view, and produces one or more *inputs*. An input that is approximate has a *mark*. A
+//! *fill*, which recomputes the lookups of past events, starts from the values recorded earlier.
 //!
-//! Marks are ordered by severity. `Awaited` (correct, but found late) and `Inexact` are permanent. The more severe ones
-//! need a *repair*, which is an automatic backfill.
+//! Marks are ordered by severity. `Inexact` is permanent. The more severe ones need a *repair*, which is an automatic
+//! backfill.
 
 use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue};
 use featuregrid_protocol::plan::FillPlan;
@@ -39,8 +39,6 @@ pub(super) enum LookupStep {
     AfterWait,
     /// The row of a table's first load, after a miss at a time whose versions are unknown.
     FirstLoad,
-    /// The present row of a table, after a second miss.
-    PresentRow,
     /// The present values, because the view can no longer or not yet be evaluated at the requested time.
     Later,
     Done,
@@ -78,17 +76,6 @@ impl InputState {
     }
 }
 
-/// The mark of a recorded value that is *outdated*: the backfill changes the view from which the value was read. Such a
-/// value is at least `Inexact`, until a new read replaces the value.
-fn mark_of_outdated(recorded: Option<LookupMark>) -> Option<LookupMark> {
-    match recorded {
-        // The evaluator needs this mark to know that the row arrived after the event, so that a miss at the event's
-        // time is expected.
-        Some(LookupMark::Awaited) => recorded,
-        _ => recorded.max(Some(LookupMark::Inexact)),
-    }
-}
-
 impl EventLookups {
     /// Starts from the values that were `recorded` for the event. A value is recomputed only if it needs a repair or
     /// `fill` asks for that.
@@ -98,7 +85,8 @@ impl EventLookups {
             let is_recomputed = fill.recomputed.get(&stored.id).is_some_and(|times| times.contains(&self.time));
             let is_outdated = fill.outdated.get(&stored.id).is_some_and(|times| times.contains(&self.time));
 
-            let mark = if is_outdated { mark_of_outdated(stored.mark) } else { stored.mark };
+            // The backfill changes the view of an outdated value, so the value is inexact until a new read replaces it.
+            let mark = stored.mark.max(is_outdated.then_some(LookupMark::Inexact));
             // An unfilled null is only a placeholder for a lookup that was never made.
             let is_placeholder = stored.mark == Some(LookupMark::Unfilled) && stored.value == Value::Null;
             *input = InputState {

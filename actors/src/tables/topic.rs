@@ -88,8 +88,7 @@ impl TableLoader {
         // If this comparison fails, the next load must compare too. The call moves the position to `self.followed`,
         // where following resumes afterwards if that is still possible.
         self.require_comparison();
-        let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
-        let resume_from = if has_rows { self.continuation(&self.followed, topic, now) } else { None };
+        let resume_from = if self.continues_rows() { self.continuation(&self.followed, topic, now) } else { None };
         if resume_from.is_none() {
             self.followed = SourcePosition::Unknown;
         }
@@ -104,6 +103,11 @@ impl TableLoader {
 
         // The comparison has restored the old position, and `Requested` follows the topic from there.
         self.load_topic(ports, LoadMode::Requested)
+    }
+
+    /// Whether the next load builds on the rows of an earlier one.
+    pub(super) fn continues_rows(&self) -> bool {
+        self.head.cursor.first_load.is_some() && !self.starts_over()
     }
 
     /// The cursor from which to follow the topic, or `None` if `position` is unusable and a comparison is needed.

@@ -110,7 +110,10 @@ impl TableLoader {
         }
         // The differences precede the records that are followed next.
         comparison.since = resume_from.map(|from| from.at_end.min(reading.end.at_end).max(self.newest_version()));
-        if self.is_being_added_again() && self.has_topic_ledger() {
+        // Without a position to resume from, nothing tells when the differences arose.
+        let has_differences = comparison.report.changed + comparison.report.deleted + comparison.missing > 0;
+        let has_missed_changes = resume_from.is_none() && self.continues_rows() && has_differences;
+        if (has_missed_changes || self.is_being_added_again()) && self.has_topic_ledger() {
             let now = ports.now().max(self.head.load_time);
             topic_ledger.unfollowed.extend(TimeRange { oldest: self.head.load_time, newest: now });
             comparison.since = Some(now);

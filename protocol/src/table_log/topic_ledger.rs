@@ -26,7 +26,7 @@ pub struct TopicLedger {
     pub awaited_snapshot: Option<AwaitedSnapshot>,
     /// The time of the oldest record, if the first load has copied all versions that the topic ever had.
     pub versions_from: Option<Timestamp>,
-    /// The time in which the table was removed from the definitions.
+    /// Covers the times in which the table was removed from the definitions, or its loader missed changes.
     pub unfollowed: TimeRange,
     /// Set if retention has deleted records before they were read. See [`crate::plan::LostRows::newest`].
     pub newest_lost: Option<Timestamp>,

@@ -101,16 +101,16 @@ impl DerivedWorld {
         self.append("merchants", 0, TableRecord { payload: Some(row.into_bytes()), ..TableRecord::default() }, false);
     }
 
-    /// An order arrives with its payment, within `wait`, or never.
+    /// An order arrives with its payment, within `wait`, after it, or never.
     fn place_order(&mut self, order: u64) {
-        let first = OrderRow { order, arrival: self.now, fee: self.random.between(1, 9), is_ahead: false };
+        let first = OrderRow { order, arrival: self.now, fee: self.random.between(1, 9) };
         let later = OrderRow { arrival: self.now + self.draw_span(WAIT), fee: first.fee + 10, ..first };
         let rows = match self.random.below(10) {
             0 => vec![],
             1 => vec![later],
             2 => vec![first, later],
-            // Only a loader finds it (trace L9).
-            3 => vec![OrderRow { is_ahead: self.control.served.has("enriched"), ..first }],
+            // Not even a loader that is behind may find it (trace L9).
+            3 => vec![OrderRow { arrival: later.arrival + WAIT, ..first }],
             _ => vec![first],
         };
         self.reference.orders.extend(&rows);
@@ -124,9 +124,7 @@ impl DerivedWorld {
             let key = Some(format!("o{}", row.order).into_bytes());
             let payload = Some(json!({ "fee": row.fee }).to_string().into_bytes());
             let mut record = TableRecord { key, payload, headers: Vec::new() };
-            if !row.is_ahead {
-                record.add_header(RecordHeaders::FIRST_TIMESTAMP, row.arrival.to_string());
-            }
+            record.add_header(RecordHeaders::FIRST_TIMESTAMP, row.arrival.to_string());
             self.append("orders", 0, record, false);
         }
     }

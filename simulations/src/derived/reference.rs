@@ -45,8 +45,6 @@ pub(super) struct OrderRow {
     pub(super) order: u64,
     pub(super) arrival: Timestamp,
     pub(super) fee: i64,
-    /// Whether the clock of its producer is ahead, so that it counts only from its load on.
-    pub(super) is_ahead: bool,
 }
 
 /// A payment with its lookups. The numbers are only summed, so null is 0.

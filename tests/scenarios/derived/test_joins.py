@@ -138,19 +138,21 @@ def test_payment_finds_the_row_that_was_acknowledged_before_it(servers, kafka, s
     assert totals(shop.node, ["drinks"]) == [6]
 
 
-def test_row_that_follows_its_payment_within_an_outage_is_found_and_stays(servers, kafka):
-    """Traces L9 and L13."""
+def test_after_an_outage_a_payment_finds_only_the_rows_that_came_within_wait(servers, kafka):
+    """Trace L9."""
     shop = DerivedShop(servers, merged(PARENT, OF_A_TOPIC))
     merchants = Topic(kafka, name="merchants")
+    merchants.produce([{"key": "m0", "value": json.dumps({"category": "food"}), "timestamp": shop.now - 5 * MINUTE}])
     shop.use_kafka(kafka, 1)
     shop.start().command("tables", "sync", "merchants", *WAIT)
     shop.node.kill()
-    event = shop.payment(shop.now - MINUTE, merchant_id="m1", amount=7)
-    shop.topic.produce([json.dumps(event)], timestamp=event["ts"])
-    sender(merchants)({"category": "toys"}, "m1")
-    assert totals(shop.node.start().ready(), ["toys"]) == [7]
+    written = now()
+    for merchant, amount, paid in ("m1", 7, written - MINUTE), ("m2", 5, written - SECOND):
+        shop.topic.produce([json.dumps(shop.payment(paid, merchant_id=merchant, amount=amount))], timestamp=paid)
+        merchants.produce([{"key": merchant, "value": json.dumps({"category": "toys"})}], timestamp=written)
+    assert totals(shop.node.start().ready(), ["toys"]) == [5]
     shop.apply(shop.file.read_text(), "--refill", "enriched")
-    assert totals(shop.node, ["toys"]) == [7]
+    assert totals(shop.node, ["toys"]) == [5]
 
 
 def test_first_click_counts_for_the_campaign_of_its_impression(servers, kafka):

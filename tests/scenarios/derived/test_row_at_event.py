@@ -6,6 +6,7 @@ import pytest
 
 from clusters import Cluster, balanced
 from derived_shop import DAY, MINUTE, NO_REPAIR, now, summary, text_of
+from kafka_topics import Topic
 from priced_payments import ORDERS, PRICES, PricedPayments, looking_up, order, payment, price
 from servers import WAIT, Servers, featuregrid, json_lines, until
 
@@ -126,12 +127,27 @@ def test_payment_before_the_known_versions_gets_the_first_load_with_a_flag(shop,
     assert shop.found() == (0, ["inexact_input"] if has_lost_version else [])
 
 
-def test_miss_before_the_known_versions_is_flagged(shop):
+@pytest.mark.parametrize("age, wait", [(DAY, "0s"), (MINUTE, "2s")], ids=["in a repair", "live after wait"])
+def test_miss_before_the_known_versions_is_flagged(shop, age, wait):
     # Compaction has left only the tombstone of a row that the payment should have found.
-    shop.payments.produce([payment(now() - DAY)])
+    shop.payments.produce([payment(now() - age)])
     shop.prices.produce([price("tea", None)])
-    shop.start(PRICES, PRICED)
+    shop.start(PRICES, looking_up("prices", "price", wait=wait))
     assert shop.repaired() == shop.refilled() == (0, ["inexact_input"])
+
+
+@pytest.mark.parametrize("table", ["prices", "orders"])
+def test_payment_from_an_outage_that_ends_with_a_comparison_is_flagged(shop, table):
+    # Tombstones may have expired in any outage, so the loader compares the topic instead of following it.
+    setattr(shop, table, Topic(shop.kafka, config={"cleanup.policy": "compact", "delete.retention.ms": "1"}))
+    parts = (PRICES, PRICED) if table == "prices" else (ORDERS, looking_up("ordered", "open"))
+    shop.start(*parts)
+    shop.sync(table)
+    shop.node.stop()
+    getattr(shop, table).produce([price("tea", 10) if table == "prices" else order(1)])
+    shop.payments.produce([payment(next_millisecond())])
+    shop.node.start().ready()
+    assert shop.repaired()[1] == shop.refilled()[1] == ["inexact_input"]
 
 
 def test_payment_from_the_time_in_which_its_table_was_removed_is_flagged(shop):

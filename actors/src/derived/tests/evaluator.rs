@@ -79,13 +79,12 @@ fn two_rounds() -> String {
 }
 
 #[test]
-fn a_table_from_a_topic_is_read_at_the_arrival_then_after_wait_then_at_the_present() {
+fn a_table_from_a_topic_is_read_at_the_arrival_and_after_wait_but_never_at_the_present() {
     let mut live = EvaluatedEvent::live(SHOP, SHOP);
     assert_eq!(live.answer(MERCHANT, absent(ValueStatus::NotFound)), Some(at("12:00:05.000999")));
     assert!(!live.has_read(MERCHANT, Span::millis(1999)));
     assert_eq!(live.answer(MERCHANT, absent(ValueStatus::NullValue)), Some(at("12:00:07.000999")));
-    assert_eq!(live.answer(MERCHANT, found(text("toys"))), None);
-    assert_eq!(live.result(MERCHANT), (text("toys"), Some(LookupMark::Awaited)));
+    assert_eq!(live.result(MERCHANT), (Value::Null, None));
 }
 
 #[test]
@@ -124,7 +123,7 @@ fn a_lookup_waits_for_its_key_and_has_its_mark() {
 #[test]
 fn a_null_key_needs_no_read() {
     let mut live = EvaluatedEvent::live(&two_rounds(), &two_rounds());
-    (0..3).for_each(|_| _ = live.answer(MERCHANT, absent(ValueStatus::NotFound)));
+    (0..2).for_each(|_| _ = live.answer(MERCHANT, absent(ValueStatus::NotFound)));
     assert_eq!(live.result(BEFORE), (Value::Null, None));
     assert!(live.event.is_complete());
 }
@@ -153,12 +152,11 @@ fn a_fill_that_changes_a_key_reads_its_lookup_again() {
     }
 }
 
-/// Trace L13.
 #[test]
-fn a_fill_that_finds_nothing_retains_only_an_awaited_row() {
+fn a_fill_that_finds_nothing_replaces_even_an_awaited_row() {
     let mut past = EvaluatedEvent::in_fill(SHOP, [Some(LookupMark::Awaited), Some(LookupMark::Later)], &[MERCHANT]);
     [MERCHANT, MERCHANT, BEFORE].into_iter().for_each(|lookup| _ = past.answer(lookup, absent(ValueStatus::NotFound)));
-    assert_eq!(past.result(MERCHANT), (text("food"), Some(LookupMark::Awaited)));
+    assert_eq!(past.result(MERCHANT), (Value::Null, None));
     assert_eq!(past.result(BEFORE), (Value::Null, None));
 }
 

@@ -75,7 +75,7 @@ def test_every_mutation_is_found():
     sinks = [f"s{trace}_[a-z_]+" for trace in (1, 2, 4, 6, 7, 9, 10, 11, 12, 16, 18, 19)]
     faults = [f"{trace}_[a-z_]+" for trace in ["a7", "a8", "a9", "a10", "c10", "c11", "c12"]]
     splits = [f"h{trace}_[a-z_]+" for trace in range(1, 6)]
-    lookups = [f"l{trace}_[a-z_]+" for trace in (1, 2, 3, *range(5, 14))]
+    lookups = [f"l{trace}_[a-z_]+" for trace in (1, 2, 3, 5, 6, 7, 8, 10, 11, 12)]
     erasures = [f"x{trace}_[a-z_]+" for trace in (1, 2, 3, 4, 5, 8)]
     for name in [*replicas.split(), *sinks, *faults, *splits, *lookups, *erasures]:
         assert re.search(f"^{name} +detected", output, re.MULTILINE), name

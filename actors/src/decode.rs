@@ -25,6 +25,7 @@ mod field;
 mod formats;
 mod headers;
 mod json;
+mod key_change;
 mod log_ends;
 mod placeholder;
 mod record;

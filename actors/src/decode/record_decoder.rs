@@ -248,6 +248,12 @@ impl RecordDecoder {
         self.chunk.cut()
     }
 
+    /// Lets the next record have `offset`, which the last one had. The chunk must have been cut.
+    pub(crate) fn repeat_offset(&mut self, offset: Offset) {
+        self.chunk.position.next = offset;
+        self.chunk.open.from = offset;
+    }
+
     /// From the next record on, `plan` is in force; the chunk before it is returned.
     pub fn switch(&mut self, plan: Arc<Plan>) -> Option<DecodedChunk> {
         self.kind = KindState::new(&plan, self.reader.partition);

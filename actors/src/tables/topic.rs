@@ -182,7 +182,9 @@ impl TableLoader {
             }
 
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
-            if let Some(mut row) = decoder.decode(ports, partition, record)? {
+            let rows = decoder.decode(ports, partition, record)?;
+            writer.cursor.ledger.topic.has_implied_deletes |= decoder.has_implied_deletes;
+            for mut row in rows {
                 if is_undated {
                     let since = clock.time(partition, &row.key, record.log_timestamp);
                     row.record.add_header(RecordHeaders::FIRST_TIMESTAMP, since.to_string());

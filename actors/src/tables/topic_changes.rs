@@ -32,6 +32,7 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
     if ledger.id.is_some_and(|known| known != topic.id) {
         ledger.read.clear();
         ledger.has_grown = false;
+        ledger.has_implied_deletes = false;
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }
     ledger.id = Some(topic.id);
@@ -43,10 +44,11 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
 }
 
 pub(super) fn orphan_rule(ledger: &TopicLedger, topic: &TopicState) -> OrphanRule {
-    // Within one partition, a record never outlives its tombstone.
-    if topic.ends.len() > 1 && !ledger.may_lack_read_rows {
+    // Within one partition, a record never outlives its tombstone. It may outlive an update that has changed its key.
+    let may_have_orphans = topic.ends.len() > 1 || ledger.has_implied_deletes;
+    if may_have_orphans && !ledger.may_lack_read_rows {
         OrphanRule::Skip
-    } else if ledger.has_grown || ledger.orphans.skipped > 0 {
+    } else if ledger.has_grown || ledger.has_implied_deletes || ledger.orphans.skipped > 0 {
         OrphanRule::LoadAndCount
     } else {
         OrphanRule::Load
@@ -106,6 +108,14 @@ mod tests {
         assert_eq!(orphan_rule(&ledger, &grown), OrphanRule::Skip);
         assert_eq!(orphan_rule(&TopicLedger { may_lack_read_rows: true, ..ledger }, &grown), OrphanRule::LoadAndCount);
         assert!(!noted(topic(1, &[0]), &grown).has_grown);
+    }
+
+    #[test]
+    fn single_partition_has_orphans_only_after_a_change_of_a_key() {
+        let single = topic(1, &[5]);
+        let ledger = noted(topic(1, &[3]), &single);
+        assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Load);
+        assert_eq!(orphan_rule(&TopicLedger { has_implied_deletes: true, ..ledger }, &single), OrphanRule::Skip);
     }
 
     #[test]

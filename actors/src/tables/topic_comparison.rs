@@ -171,20 +171,22 @@ impl TableLoader {
                 first_times.entry(partition).or_insert(record.log_timestamp);
                 last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (partition, fingerprint)));
 
-                let Some(mut row) = decoder.decode(ports, partition, record)? else { return Ok(()) };
                 let precedes =
                     |offsets: &TopicOffsets| offsets.get(&partition).is_some_and(|next| record.offset < *next);
                 let will_be_followed = resume_from.is_some_and(|cursor| !precedes(&cursor.next));
-                lacks_values |= row.carried == CarriedValues::Lacking;
-                if will_be_followed && row.effect == RowEffect::Nothing && row.carried == CarriedValues::NotNeeded {
-                    // Following this rejected record will not change its row, so the key must still be compared.
-                    return Ok(());
+                for mut row in decoder.decode(ports, partition, record)? {
+                    lacks_values |= row.carried == CarriedValues::Lacking;
+                    if will_be_followed && row.effect == RowEffect::Nothing && row.carried == CarriedValues::NotNeeded {
+                        // Following this rejected record will not change its row, so the key must still be compared.
+                        continue;
+                    }
+                    // The origin is the partition, or a marker that makes the comparison skip this key.
+                    row.origin = if will_be_followed { SpooledRecord::FOLLOWED_NEXT } else { partition };
+                    row.time = record.log_timestamp;
+                    row.was_read = precedes(&ledger.read);
+                    rows.push(row.key_order(), &row.to_bytes())?;
                 }
-                // The origin is the partition, or a marker that makes the comparison skip this key.
-                row.origin = if will_be_followed { SpooledRecord::FOLLOWED_NEXT } else { partition };
-                row.time = record.log_timestamp;
-                row.was_read = precedes(&ledger.read);
-                rows.push(row.key_order(), &row.to_bytes())
+                Ok(())
             })?;
             next = ends;
         }
@@ -224,6 +226,7 @@ impl TableLoader {
             return ledger;
         }
 
+        ledger.has_implied_deletes |= reading.decoder.has_implied_deletes;
         if rules.versions == CopiedVersions::All && reading.has_every_offset() {
             ledger.versions_from = reading.first_times.keys().map(|partition| reading.start_time(*partition)).min();
         }

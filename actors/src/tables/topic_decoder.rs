@@ -19,18 +19,46 @@ pub(super) struct TopicDecoder {
     topic: TopicId,
     /// With `row_key`, the name of the header in which the placeholder of an erased record stores its row key.
     pub(super) row_header: Option<String>,
+    /// Whether a record has changed the key of its row, although no delete was published for the old key.
+    pub(super) has_implied_deletes: bool,
 }
 
 impl TopicDecoder {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId, topic: TopicId, now: Timestamp) -> Self {
         let with_row_key = plan.source(source).filter(|source| source.has_row_key());
         let row_header = with_row_key.map(|source| [RecordHeaders::ERASED_ROW_PREFIX, &source.name].concat());
-        Self { versions: VersionDecoder::new(plan, source, now), source, topic, row_header }
+        let versions = VersionDecoder::new(plan, source, now);
+        Self { versions, source, topic, row_header, has_implied_deletes: false }
+    }
+
+    /// Decodes a record into the changes that it makes: its own row, preceded by a delete if the row's key has changed.
+    pub(super) fn decode(
+        &mut self,
+        ports: &impl LoaderPorts,
+        partition: u32,
+        record: &RawRecord<'_>,
+    ) -> Result<Vec<SpooledRecord>, LoadError> {
+        let row = self.decode_row(ports, partition, record)?;
+        let Some(delete) = record.implied_delete(self.versions.decoder.source_plan()) else {
+            return Ok(Vec::from_iter(row));
+        };
+
+        // A problem of the old version was reported when that version was read.
+        let first_problem = self.versions.first_problem.take();
+        let old_row = self.decode_row(ports, partition, &record.with_content(&delete))?;
+        self.versions.first_problem = first_problem;
+
+        // A dead letter without a key changes no row, but an erased record still deletes the old one.
+        let has_other_key =
+            |old: &SpooledRecord| row.as_ref().is_none_or(|row| !row.key.is_empty() && row.key != old.key);
+        let deletion = old_row.filter(|old| old.effect == RowEffect::Delete && has_other_key(old));
+        self.has_implied_deletes |= deletion.is_some();
+        Ok(deletion.into_iter().chain(row).collect())
     }
 
     /// Decodes a record into a row. An erased record yields no row. With `row_key` it yields a deletion instead,
     /// because the row's previous version may belong to a key that was not erased.
-    pub(super) fn decode(
+    fn decode_row(
         &mut self,
         ports: &impl LoaderPorts,
         partition: u32,

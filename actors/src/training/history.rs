@@ -442,9 +442,35 @@ impl TrainingHistory {
         });
 
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
+        self.add_implied_delete(partition, &record, applied_at)?;
         self.add_record(partition, record.offset, applied_at, is_repeated, |rows, decoder, inspect| {
             rows.record(decoder, &record, inspect)
         })
+    }
+
+    /// If `record` is an update in a file that changes its row's key, deletes the old row at the same offset.
+    fn add_implied_delete(
+        &mut self,
+        partition: PartitionId,
+        record: &RawRecord<'_>,
+        applied_at: Option<Timestamp>,
+    ) -> Result<(), TrainingHistoryError> {
+        if !self.plan.source(partition.source()).is_some_and(FileRowValues::applies_to) {
+            return Ok(());
+        }
+        self.register_partition(partition)?;
+        let delete = self.decoder_mut(partition).and_then(|decoder| FileRowValues::implied_delete(decoder, record));
+        let Some(delete) = delete else { return Ok(()) };
+
+        let is_repeated = false;
+        self.add_record(partition, record.offset, applied_at, is_repeated, |rows, decoder, inspect| {
+            rows.record(decoder, &record.with_content(&delete), inspect)
+        })?;
+        self.flush(partition);
+        if let Some(decoder) = self.decoder_mut(partition) {
+            decoder.repeat_offset(record.offset);
+        }
+        Ok(())
     }
 
     /// Like [`TrainingHistory::record`], for an already parsed record.

@@ -101,6 +101,8 @@ impl FormatLevel {
     pub const LOST_ROWS: Self = Self::FIVE;
     /// In the topic of a table, Kafka Connect's envelope with a null payload is a tombstone.
     pub const WRAPPED_TOMBSTONES: Self = Self::FIVE;
+    /// An update of Maxwell or AWS DMS that changes a row's key deletes the row under its old key.
+    pub const IMPLIED_DELETES: Self = Self::FIVE;
     /// A loader carries a row's previous value over Debezium's placeholder for an unchanged column.
     pub const CARRIED_VALUES: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.

@@ -21,6 +21,8 @@ pub struct TopicLedger {
     pub may_lack_read_rows: bool,
     /// Whether partitions were added after records had been read.
     pub has_grown: bool,
+    /// Whether an update has changed a row's key, without a delete for the old key.
+    pub has_implied_deletes: bool,
     /// The absent rows for which the last comparison found only a record that had been read before.
     pub orphans: OrphanedRecords,
     pub awaited_snapshot: Option<AwaitedSnapshot>,
@@ -60,14 +62,19 @@ impl TopicLedger {
                 "partitions were added to the topic, so a deleted row can stay in its old partition, where a new cluster would find it; write a snapshot to a new topic, and change `topic`".to_owned(),
             );
         }
+        if self.has_implied_deletes {
+            warnings.push(
+                "updates have changed the keys of rows without a delete; the old rows are deleted, but if the topic is compacted, a new cluster may find them again; to prevent that, write a snapshot to a new topic, and change `topic`".to_owned(),
+            );
+        }
         if skipped > 0 {
             warnings.push(format!(
-                "{skipped} deleted rows stay deleted, although one partition still has an old record of each; {accept} would load them again"
+                "{skipped} deleted rows stay deleted, although the topic still has an old record of each; {accept} would load them again"
             ));
         }
         if loaded > 0 {
             warnings.push(format!(
-                "the last comparison loaded {loaded} absent rows from old records; if they had been deleted in another partition, publish their tombstones again"
+                "the last comparison loaded {loaded} absent rows from old records; if they had been deleted, publish their tombstones again"
             ));
         }
         if let Some(AwaitedSnapshot { missing, .. }) = self.awaited_snapshot.filter(AwaitedSnapshot::is_counted) {

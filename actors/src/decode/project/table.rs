@@ -92,6 +92,13 @@ impl ViewProjector {
         Some(self.key.clone())
     }
 
+    /// Whether a record meets the table's `delete_if`.
+    pub(in crate::decode) fn table_deletes(&self, event: &ProjectionInput<'_>) -> bool {
+        let Some(delete_if) = &self.table.delete_if else { return false };
+        let faults = &mut FieldFaults::default();
+        holds(delete_if, &self.inputs, &mut RecordCells::new(&self.inputs, faults), event).unwrap_or(false)
+    }
+
     /// The packed values of the last accepted record of an undated table, or `None` if that was a deletion.
     pub(in crate::decode) fn last_results(&self) -> Option<Vec<u8>> {
         let (_checksum, words) = self.row.split_first()?;

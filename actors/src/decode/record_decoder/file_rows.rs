@@ -1,11 +1,13 @@
-//! Does for the records of files what a loader does for those of a topic: it unwraps tombstones, and carries previous
-//! values over Debezium's placeholders. For that, the values of all current rows are held in memory.
+//! Does for the records of files what a loader does for those of a topic: it unwraps tombstones, supplies implied
+//! deletes, and carries previous values over Debezium's placeholders. For that, the values of all current rows are held
+//! in memory.
 
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{FieldSlot, SourcePlan};
 use featuregrid_protocol::row::RowPlace;
+use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 
 use super::row_key::extract_row;
@@ -31,6 +33,16 @@ impl FileRowValues {
     /// Whether the source's records replace rows, and come from files instead of a cluster's history.
     pub(crate) fn applies_to(source: &SourcePlan) -> bool {
         source.has_row_topic() && source.past.first_load_end.is_none() && source.level >= FormatLevel::CARRIED_VALUES
+    }
+
+    /// The delete that must be decoded before `record`, if that is an update which changes its row's key.
+    pub(crate) fn implied_delete(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<TableRecord> {
+        let delete = record.implied_delete(decoder.source_plan())?;
+        let old = record.with_content(&delete);
+        let old_fields = fields_of(decoder, &old);
+        let old = old.parsed(None, &old_fields);
+        let has_other_key = key_of(decoder, &old)? != key_of_record(decoder, record)?;
+        (has_other_key && meets_delete_if(decoder, &old)).then(|| delete.clone())
     }
 
     /// Replaces [`RecordDecoder::record_and_inspect`], for any kind of source.
@@ -61,12 +73,7 @@ impl FileRowValues {
         let outcome = decoder.record_and_inspect(&record, inspect)?;
         self.replace(decoder, outcome, record.log_timestamp, decoder.last_row_values(&record));
         if has_left_row_unchanged(decoder, outcome) {
-            // Without a readable payload, the record's key may still identify the row.
-            let mut fields = Vec::new();
-            if extract_row(&decoder.reader.extractor, &record, &mut fields).is_err() {
-                decoder.reader.extractor.complete(&record, &mut fields);
-            }
-            self.forget(decoder, &record.parsed(None, &fields));
+            self.forget(key_of_record(decoder, &record));
         }
         Some(outcome)
     }
@@ -109,14 +116,14 @@ impl FileRowValues {
         self.replace(decoder, outcome, event.log_timestamp, decoder.last_row_values_of(&fields));
         if has_left_row_unchanged(decoder, outcome) {
             decoder.reader.extractor.rewrite(&mut fields);
-            self.forget(decoder, &ParsedRecord { fields: &fields, ..*event });
+            self.forget(key_of(decoder, &ParsedRecord { fields: &fields, ..*event }));
         }
         Some(outcome)
     }
 
     /// Drops the values of the row of a rejected record, which may have changed any of them.
-    fn forget(&mut self, decoder: &mut RecordDecoder, rejected: &ParsedRecord<'_>) {
-        if let Some(key) = key_of(decoder, rejected) {
+    fn forget(&mut self, rejected_key: Option<Vec<u8>>) {
+        if let Some(key) = rejected_key {
             self.0.remove(&key);
         }
     }
@@ -147,13 +154,38 @@ fn has_left_row_unchanged(decoder: &RecordDecoder, outcome: RecordOutcome) -> bo
     matches!(outcome, RecordOutcome::Dead(_)) && decoder.last_changed_key(outcome).is_none()
 }
 
+fn input_of<'e>(source: &'e SourcePlan, event: &ParsedRecord<'e>) -> ProjectionInput<'e> {
+    ProjectionInput { source, fields: event.fields, ts: Timestamp(0), place: RowPlace::of(event.offset), id: Ok(None) }
+}
+
 /// The canonical key of the row that a record changes.
 fn key_of(decoder: &mut RecordDecoder, event: &ParsedRecord<'_>) -> Option<Vec<u8>> {
-    let source = decoder.reader.source_plan();
-    let place = RowPlace::of(event.offset);
-    let input = ProjectionInput { source, fields: event.fields, ts: Timestamp(0), place, id: Ok(None) };
+    let input = input_of(decoder.reader.source_plan(), event);
     match decoder.kind.row_key() {
         Some(row_key) => row_key.projector.key(&input, &mut FieldFaults::default()).ok(),
         None => decoder.chunk.projectors.first_mut()?.table_key(&input),
     }
+}
+
+/// Like [`key_of`], for a record that is not parsed yet.
+fn key_of_record(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<Vec<u8>> {
+    let fields = fields_of(decoder, record);
+    key_of(decoder, &record.parsed(None, &fields))
+}
+
+fn meets_delete_if(decoder: &RecordDecoder, event: &ParsedRecord<'_>) -> bool {
+    let input = input_of(decoder.reader.source_plan(), event);
+    match decoder.kind.row_key() {
+        Some(row_key) => row_key.projector.deletes(&input, &mut FieldFaults::default()).unwrap_or(false),
+        None => decoder.chunk.projectors.first().is_some_and(|projector| projector.table_deletes(&input)),
+    }
+}
+
+fn fields_of<'r>(decoder: &RecordDecoder, record: &RawRecord<'r>) -> Vec<DecodedField<'r>> {
+    let mut fields = Vec::new();
+    if extract_row(&decoder.reader.extractor, record, &mut fields).is_err() {
+        // Without a readable payload, the record's key may still identify the row.
+        decoder.reader.extractor.complete(record, &mut fields);
+    }
+    fields
 }

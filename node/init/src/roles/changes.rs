@@ -50,11 +50,9 @@ pub(super) fn layout(
     }
 
     envelopes.check_row_identity(sample)?;
-    if matches!(layout, ChangeLayout::Maxwell | ChangeLayout::Dms) {
-        let warning = "an update of a primary key arrives without a delete, so the row would also stay under its old key; if primary keys change, publish a tombstone for each old one";
-        sample.warnings.push(warning.to_owned());
-    }
     if layout == ChangeLayout::Dms {
+        let warning = "an update of a primary key arrives without a delete, so the row would also stay under its old key; if primary keys change, let the task send before images with the `FieldName` `old`, and read the key's fields from `data`";
+        sample.warnings.push(warning.to_owned());
         sample.warnings.extend(before_image_warning(sample));
     }
     Ok(Some(layout))

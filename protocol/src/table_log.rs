@@ -28,7 +28,7 @@ pub use self::ledger::{
     FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, PreparedErasure, StagedLoad, TableLedger,
 };
 pub use self::rejected_keys::RejectedKeys;
-pub use self::topic_ledger::{AwaitedSnapshot, OrphanedRecords, TopicLedger};
+pub use self::topic_ledger::{AwaitedSnapshot, KeyChanges, OrphanedRecords, TopicLedger};
 pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};
 use crate::derived::{DerivedCursor, RecordPlace};
@@ -155,7 +155,7 @@ impl LoaderCursor {
     pub fn known_versions(&self) -> Option<KnownVersions> {
         let first_load = self.first_load?.time;
         let topic = &self.ledger.topic;
-        Some(KnownVersions { from: topic.versions_from.unwrap_or(first_load), first_load, gap: topic.unfollowed })
+        Some(KnownVersions { from: topic.versions_from.unwrap_or(first_load), first_load, gaps: topic.unfollowed })
     }
 }
 

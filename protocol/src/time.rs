@@ -7,6 +7,7 @@
 pub mod civil;
 mod cycle;
 pub mod epoch;
+mod periods;
 mod range;
 mod utc;
 pub mod zone;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use self::cycle::{CYCLE_YEARS, LAST_YEAR};
+pub use self::periods::Periods;
 pub use self::range::TimeRange;
 
 /// Microseconds since 1970-01-01T00:00:00Z.

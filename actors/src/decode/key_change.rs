@@ -9,80 +9,127 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::plan::{FieldPlan, PathStep, SourcePlan};
+use featuregrid_protocol::limits::ROW_RECORD_BYTES_MAX;
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::table_log::TableRecord;
+use serde::de::IgnoredAny;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::record::RawRecord;
 
-/// The prefix of the primary key's columns in Maxwell's record key.
+/// The prefix of the primary key's columns in Maxwell's default record key.
 const KEY_COLUMN_PREFIX: &str = "pk.";
+/// A delete omits larger columns, so that it is accepted even if its update is too large.
+const COLUMN_BYTES_MAX: usize = ROW_RECORD_BYTES_MAX / 8;
 
 /// The members of a JSON object. They stay unparsed, so that numbers keep all their digits.
-type Members = BTreeMap<String, Box<RawValue>>;
+type Members<'j> = BTreeMap<String, &'j RawValue>;
+
+/// The versions of a row before and after an update, each written as a delete. If they decode to different row keys,
+/// the update implies `old`.
+pub(crate) struct UpdateAsDeletes {
+    pub(crate) old: TableRecord,
+    pub(crate) new: TableRecord,
+}
 
 impl RawRecord<'_> {
-    /// The delete of the version that this update replaces. The caller must decode both records, and use the delete
-    /// only if their row keys differ. Never apply this to a table log, which already has the delete.
-    pub(crate) fn implied_delete(&self, source: &SourcePlan) -> Option<TableRecord> {
-        let is_in_data = |field: &FieldPlan| field.path.first().and_then(PathStep::name) == Some("data");
-        let has_envelope = source.has_row_topic() && source.extracted_fields().any(is_in_data);
-        if !has_envelope || source.level < FormatLevel::IMPLIED_DELETES {
+    /// Returns `None` unless the record is an update with old values. Never apply this to a table log, which already
+    /// has the implied deletes.
+    pub(crate) fn update_as_deletes(&self, source: &SourcePlan) -> Option<UpdateAsDeletes> {
+        if !source.has_row_topic() || source.level < FormatLevel::IMPLIED_DELETES {
             return None;
         }
 
-        let (payload, old_values) = as_delete(self.payload?)?;
-        let old_key = self.key.and_then(|key| key_with(key, &old_values));
-        let content = self.without_loader_headers();
-        Some(TableRecord { key: old_key.or(content.key), payload: Some(payload), headers: content.headers })
+        let update = Update::parse(self.payload?)?;
+        let new = TableRecord { payload: Some(update.as_delete(&Members::new())?), ..self.without_loader_headers() };
+        let old = TableRecord {
+            key: self.key.map(|key| key_with(key, &update.old_values)),
+            payload: Some(update.as_delete(&update.old_values)?),
+            headers: new.headers.clone(),
+        };
+        Some(UpdateAsDeletes { old, new })
     }
 }
 
-/// Turns an update into the delete of the old row. Also returns the old values that the update lists.
-fn as_delete(payload: &[u8]) -> Option<(Vec<u8>, Members)> {
-    let mut envelope: Members = serde_json::from_slice(payload).ok()?;
-    let old_values = members(&envelope.remove("old")?)?;
-
-    if let Some(mut metadata) = envelope.get("metadata").and_then(|metadata| members(metadata)) {
-        replace_update(metadata.get_mut("operation")?)?;
-        envelope.insert("metadata".to_owned(), to_raw_value(&metadata).ok()?);
-    } else {
-        replace_update(envelope.get_mut("type")?)?;
-    }
-
-    let data = envelope.get_mut("data")?;
-    let mut row = members(data)?;
-    row.extend(old_values.clone());
-    *data = to_raw_value(&row).ok()?;
-    Some((serde_json::to_vec(&envelope).ok()?, old_values))
+struct Update<'j> {
+    /// The envelope without `old`.
+    envelope: Members<'j>,
+    /// DMS has the operation here, and Maxwell in the envelope's `type`.
+    metadata: Option<Members<'j>>,
+    row: Members<'j>,
+    old_values: Members<'j>,
 }
 
-/// Changes the operation `update` to `delete`. Returns `None` for any other operation.
-fn replace_update(operation: &mut Box<RawValue>) -> Option<()> {
-    if operation.get() != r#""update""# {
-        return None;
+impl<'j> Update<'j> {
+    fn parse(payload: &'j [u8]) -> Option<Self> {
+        // Most records lack the member, and need no parsing.
+        let text = str::from_utf8(payload).ok().filter(|text| text.contains(r#""old""#))?;
+        let mut envelope = members(text)?;
+        let old_values = members(envelope.remove("old")?.get())?;
+        let row = members(envelope.get("data")?.get())?;
+
+        let metadata = envelope.get("metadata").and_then(|metadata| members(metadata.get()));
+        let operation = match &metadata {
+            Some(metadata) => metadata.get("operation")?,
+            None => envelope.get("type")?,
+        };
+        (operation.get() == r#""update""#).then_some(Self { envelope, metadata, row, old_values })
     }
-    *operation = to_raw_value("delete").ok()?;
-    Some(())
+
+    /// The payload that deletes the row, after `replaced` has changed some of its values.
+    fn as_delete(&self, replaced: &Members<'j>) -> Option<Vec<u8>> {
+        let mut row = self.row.clone();
+        row.extend(replaced.clone());
+        row.retain(|_, value| value.get().len() <= COLUMN_BYTES_MAX);
+        let row = to_raw_value(&row).ok()?;
+
+        let delete = to_raw_value("delete").ok()?;
+        let (name, value) = match &self.metadata {
+            Some(metadata) => ("metadata", to_raw_value(&with_member(metadata, "operation", &delete)).ok()?),
+            None => ("type", delete),
+        };
+        serde_json::to_vec(&with_member(&with_member(&self.envelope, "data", &row), name, &value)).ok()
+    }
 }
 
-/// Maxwell's record key with the old values of its columns, or `None` if none of them has changed.
-fn key_with(key: &[u8], old_values: &Members) -> Option<Vec<u8>> {
-    let mut key: Members = serde_json::from_slice(key).ok()?;
-    let mut has_changed = false;
-    for (name, value) in &mut key {
-        let Some(column) = name.strip_prefix(KEY_COLUMN_PREFIX) else { continue };
+fn members(object: &str) -> Option<Members<'_>> {
+    serde_json::from_str(object).ok()
+}
+
+fn with_member<'j>(object: &Members<'j>, name: &str, value: &'j RawValue) -> Members<'j> {
+    let mut changed = object.clone();
+    changed.insert(name.to_owned(), value);
+    changed
+}
+
+/// A record key with the old values of its columns. All other bytes stay, because a row key may be the whole text.
+fn key_with(key: &[u8], old_values: &Members<'_>) -> Vec<u8> {
+    let mut replacements = Vec::new();
+    for (column, value) in key_columns(key) {
         // MySQL ignores the letter case of column names, and Maxwell writes those of the key in lower case.
-        if let Some((_, old)) = old_values.iter().find(|(name, _)| name.eq_ignore_ascii_case(column)) {
-            value.clone_from(old);
-            has_changed = true;
-        }
+        let Some((_, old)) = old_values.iter().find(|(name, _)| name.eq_ignore_ascii_case(&column)) else { continue };
+        let start = value.get().as_ptr().addr() - key.as_ptr().addr();
+        replacements.push((start..start + value.get().len(), old.get()));
     }
-    if has_changed { serde_json::to_vec(&key).ok() } else { None }
+
+    // Replacing from the end keeps the other positions valid.
+    replacements.sort_by_key(|(place, _)| place.start);
+    let mut old_key = key.to_vec();
+    for (place, old) in replacements.into_iter().rev() {
+        old_key.splice(place, old.bytes());
+    }
+    old_key
 }
 
-fn members(object: &RawValue) -> Option<Members> {
-    serde_json::from_str(object.get()).ok()
+/// The columns of a record key in either of Maxwell's forms: `{"table": "t", "pk.id": 8}` or `["db", "t", [{"id": 8}]]`.
+/// The values are slices of `key`.
+fn key_columns(key: &[u8]) -> Members<'_> {
+    if let Ok((_, _, columns)) = serde_json::from_slice::<(IgnoredAny, IgnoredAny, Vec<Members<'_>>)>(key) {
+        return columns.into_iter().flatten().collect();
+    }
+    let object: Members<'_> = serde_json::from_slice(key).unwrap_or_default();
+    let column = |(name, value): (String, _)| Some((name.strip_prefix(KEY_COLUMN_PREFIX)?.to_owned(), value));
+    object.into_iter().filter_map(column).collect()
 }
 
 #[cfg(test)]
@@ -90,7 +137,8 @@ mod tests {
     use super::*;
 
     fn delete_of(payload: &str) -> Option<String> {
-        as_delete(payload.as_bytes()).map(|(payload, _)| String::from_utf8(payload).unwrap())
+        let update = Update::parse(payload.as_bytes())?;
+        String::from_utf8(update.as_delete(&update.old_values)?).ok()
     }
 
     #[test]
@@ -120,9 +168,17 @@ mod tests {
 
     #[test]
     fn only_the_columns_of_the_primary_key_take_their_old_values() {
-        let key = br#"{"table": "items", "pk.orderid": 8, "pk.line": 1}"#;
-        let with = |old: &str| key_with(key, &serde_json::from_str(old).unwrap());
-        assert_eq!(with(r#"{"orderId": 7, "table": 2}"#).unwrap(), br#"{"pk.line":1,"pk.orderid":7,"table":"items"}"#);
-        assert_eq!(with(r#"{"table": 2}"#), None);
+        let old_values = members(r#"{"orderId": 700, "line": "a", "table": 2}"#).unwrap();
+        for (key, expected) in [
+            (
+                r#"{"table": "t", "pk.orderid": 8, "pk.line":"bb"}"#,
+                r#"{"table": "t", "pk.orderid": 700, "pk.line":"a"}"#,
+            ),
+            (r#"["db","t",[{"orderid":8},{"shop":1}]]"#, r#"["db","t",[{"orderid":700},{"shop":1}]]"#),
+            (r#"{"orderId": 8}"#, r#"{"orderId": 8}"#),
+            ("8", "8"),
+        ] {
+            assert_eq!(key_with(key.as_bytes(), &old_values), expected.as_bytes());
+        }
     }
 }

@@ -23,7 +23,7 @@
 //! ```text
 //! Inexact     approximate, and a fill would do no better
 //! Rounded     read at a rounded time
-//! Later       read at the present instead of the event's time
+//! Later       read at the present instead of the event's time, or without the versions of that time
 //! Inherited   read from an approximate result, which a fill may improve
 //! Unfilled    the view was not served yet, or a backfill was changing it
 //! ```
@@ -48,7 +48,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::event::{EventLookups, InputState, LookupStep};
-use super::read_time::{ArrivalRule, arrival};
+use super::read_time::{ArrivalRule, ClockLead, arrival};
 use crate::aggregate::AnswerSpec;
 use crate::decode::{DecodedField, LookupArguments, ParsedRecord};
 use crate::shard::ResultSelection;
@@ -254,11 +254,13 @@ impl LookupEvaluator {
         EventLookups {
             time,
             arrival: arrival(time, event.log_timestamp),
+            received: None,
             fields: self.slots.iter().map(|slot| event.fields[*slot].clone().into_owned()).collect(),
             steps: self.lookups().map(|_| LookupStep::AtEvent).collect(),
             inputs: self.derived.inputs.iter().map(|input| InputState::open(input.id)).collect(),
             missed: 0,
             backdated: 0,
+            may_have_had_row: 0,
         }
     }
 
@@ -270,7 +272,12 @@ impl LookupEvaluator {
         let step = event.steps[lookup];
         let has_needed_inputs =
             || needs.iter().all(|input| event.steps[self.derived.inputs[*input].lookup] == LookupStep::Done);
-        let is_waiting = step == LookupStep::AfterWait && age < wait;
+        let delay = view.as_ref().map_or(Span(0), |view| view.lead(event).delay());
+        let is_waiting = match step {
+            LookupStep::AtEvent => delay > Span(0) && age < delay,
+            LookupStep::AfterWait => age < delay + wait,
+            LookupStep::FirstLoad | LookupStep::Later | LookupStep::Done => false,
+        };
         if step == LookupStep::Done || is_waiting || !has_needed_inputs() {
             return None;
         }
@@ -342,7 +349,11 @@ impl LookupEvaluator {
         let step = event.steps[lookup];
         let is_absent = readings.iter().any(|reading| reading.status == ValueStatus::NotFound);
         let is_miss = is_absent || readings.iter().all(|reading| reading.value == Value::Null);
-        let coverage = view.coverage(event);
+        let waited = if step == LookupStep::AtEvent { Span(0) } else { self.derived.lookups[lookup].wait };
+        let coverage = view.coverage(event, waited);
+        let may_lack_row =
+            is_absent && coverage == VersionCoverage::MayLackRow && self.derived.lookups[lookup].backdate;
+        event.may_have_had_row |= u32::from(may_lack_row) << lookup;
         let is_out_of_range = readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange);
         let is_rounded = edge == EdgePrecision::Rounded;
 
@@ -352,7 +363,7 @@ impl LookupEvaluator {
             // The view cannot be evaluated at that time, so fall back to its present values.
             LookupStep::Later
         } else if is_miss && !is_rounded {
-            self.step_after_miss(lookup, step, is_absent && coverage == VersionCoverage::MayLackRow)
+            self.step_after_miss(lookup, step, may_lack_row)
         } else {
             // Even a miss at a rounded time is final: the exact time may have had a value, which a repair will find.
             LookupStep::Done
@@ -366,8 +377,10 @@ impl LookupEvaluator {
         // Even a miss in the first load is a guess, because the row may have been deleted since the event.
         let is_backdated = step == LookupStep::FirstLoad;
         event.backdated |= u32::from(is_backdated) << lookup;
+        // A row that was found only after the wait may have replaced a version that the topic no longer had.
+        let is_guess = (event.may_have_had_row >> lookup) & 1 == 1;
         // The live loader leaves these to a repair, whose fill reports how many events they concern.
-        let lacks_versions = is_backdated || coverage == VersionCoverage::Unknown;
+        let lacks_versions = is_guess || coverage == VersionCoverage::Unknown || view.lead(event) == ClockLead::TooLong;
         // All values of the lookup share two marks: one for the time of the read, and one from the inputs of its key.
         let time_mark = if step == LookupStep::Later || (lacks_versions && self.is_live) {
             Some(LookupMark::Later)
@@ -414,7 +427,7 @@ impl LookupEvaluator {
         let plan = &self.derived.lookups[lookup];
         match step {
             LookupStep::AtEvent if plan.wait > Span(0) => LookupStep::AfterWait,
-            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row && plan.backdate => LookupStep::FirstLoad,
+            LookupStep::AtEvent | LookupStep::AfterWait if may_lack_row => LookupStep::FirstLoad,
             _ => LookupStep::Done,
         }
     }
@@ -462,12 +475,20 @@ impl LookedUpView {
         self.arrival.read_time(event.time, event.arrival)
     }
 
-    fn coverage(&self, event: &EventLookups) -> VersionCoverage {
+    fn lead(&self, event: &EventLookups) -> ClockLead {
+        match event.received {
+            Some(received) => self.arrival.lead(self.first_read(event).cutoff, received),
+            None => ClockLead::None,
+        }
+    }
+
+    /// The coverage of the first read, and of another one that is later by `waited`.
+    fn coverage(&self, event: &EventLookups, waited: Span) -> VersionCoverage {
         let Some(versions) = self.versions else { return VersionCoverage::Complete };
         let cutoff = self.first_read(event).cutoff;
         match self.arrival {
             ArrivalRule::Ignored => VersionCoverage::Complete,
-            _ if versions.gap.contains(cutoff) => VersionCoverage::Unknown,
+            _ if versions.gaps.contains(cutoff) || versions.gaps.contains(cutoff + waited) => VersionCoverage::Unknown,
             ArrivalRule::SelectsRow if cutoff < versions.from => VersionCoverage::MayLackRow,
             ArrivalRule::CutsOffChanges { .. } if cutoff < versions.first_load => VersionCoverage::Unknown,
             _ => VersionCoverage::Complete,

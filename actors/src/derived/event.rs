@@ -19,6 +19,8 @@ pub struct EventLookups {
     pub(super) time: Timestamp,
     /// When the event reached the log. Lookups see the rows that topics had by this time.
     pub(super) arrival: Timestamp,
+    /// When the live loader had the event, by its own clock. `None` in a fill.
+    pub(super) received: Option<Timestamp>,
     /// The event's fields that keys and request values use.
     pub(super) fields: Box<[DecodedField<'static>]>,
     /// The next step of each lookup.
@@ -28,6 +30,8 @@ pub struct EventLookups {
     pub(super) missed: u32,
     /// A bit for each lookup that has taken the row of a table's first load.
     pub(super) backdated: u32,
+    /// A bit for each lookup whose first read has found no row, although its table may have had one.
+    pub(super) may_have_had_row: u32,
 }
 
 /// The next read of a lookup.

@@ -151,12 +151,13 @@ impl DerivedLoader {
         }
     }
 
-    /// The reads that are possible at `now`. Their answers may make further ones possible.
-    pub fn due_reads(&mut self, now: MonotonicTime) -> Vec<LookupBatch> {
+    /// The reads that are possible at `now`, when the wall clock shows `clock`. Their answers may make further ones
+    /// possible.
+    pub fn due_reads(&mut self, now: MonotonicTime, clock: Timestamp) -> Vec<LookupBatch> {
         let mut batches: Vec<LookupBatch> = Vec::new();
         for (evaluator_index, evaluator) in self.evaluators.iter().enumerate() {
             for lookup in evaluator.lookups() {
-                let due = due_reads_of_lookup(&mut self.partitions, evaluator, evaluator_index, lookup, now);
+                let due = due_reads_of_lookup(&mut self.partitions, evaluator, evaluator_index, lookup, now, clock);
 
                 // Split the reads into batches of limited size.
                 let Some(selection) = evaluator.selection(lookup) else { continue };
@@ -203,6 +204,7 @@ fn due_reads_of_lookup(
     evaluator_index: usize,
     lookup: usize,
     now: MonotonicTime,
+    clock: Timestamp,
 ) -> Vec<(LookupRead, PendingEvent)> {
     let mut due = Vec::new();
     for (&partition, loader) in partitions {
@@ -210,6 +212,7 @@ fn due_reads_of_lookup(
             let age = now - pending.arrived;
             // A record has a separate list of its events for each evaluator.
             for (row, event) in pending.events[evaluator_index].iter_mut().enumerate() {
+                event.received.get_or_insert(clock - age);
                 if let Some(read) = evaluator.next_read(event, lookup, age) {
                     due.push((read, PendingEvent { partition, record, row }));
                 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
@@ -178,12 +178,22 @@ impl TableLoader {
                 let expected = expected_offsets.insert(partition, record.offset + 1);
                 if expected != Some(record.offset) {
                     writer.note_missed_changes()?;
+                    if has_topic_ledger {
+                        let absence = TimeRange { oldest: at_end, newest: now };
+                        topic_changes::note_compacted_changes(
+                            &mut writer.cursor.ledger.topic,
+                            &plan.sources[source],
+                            absence,
+                        );
+                    }
                 }
             }
 
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
             let rows = decoder.decode(ports, partition, record)?;
-            writer.cursor.ledger.topic.has_implied_deletes |= decoder.has_implied_deletes;
+            if decoder.has_implied_deletes {
+                writer.cursor.ledger.topic.key_changes.note(ends);
+            }
             for mut row in rows {
                 if is_undated {
                     let since = clock.time(partition, &row.key, record.log_timestamp);

@@ -1,8 +1,9 @@
 //! Notices that a table's topic was replaced, got more partitions or lost records, and decides what a comparison may
 //! then conclude from it (`docs/internals/protocols.md`, section T, rule R13).
 
-use featuregrid_protocol::table_log::{AwaitedSnapshot, SourcePosition, TopicLedger};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::table_log::{AwaitedSnapshot, KeyChanges, SourcePosition, TopicLedger};
+use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 use super::ports::{TopicOffsets, TopicState};
 
@@ -32,7 +33,7 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
     if ledger.id.is_some_and(|known| known != topic.id) {
         ledger.read.clear();
         ledger.has_grown = false;
-        ledger.has_implied_deletes = false;
+        ledger.key_changes = KeyChanges::default();
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }
     ledger.id = Some(topic.id);
@@ -43,12 +44,18 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
     ledger.may_lack_read_rows |= !topic.reaches(&ledger.read);
 }
 
+/// Notes that compaction may have removed changes which were made during the loader's `absence`.
+pub(super) fn note_compacted_changes(ledger: &mut TopicLedger, source: &SourcePlan, absence: TimeRange) {
+    ledger.unfollowed.add(absence);
+    ledger.key_changes.may_be_lost |= source.has_implied_deletes();
+}
+
 pub(super) fn orphan_rule(ledger: &TopicLedger, topic: &TopicState) -> OrphanRule {
     // Within one partition, a record never outlives its tombstone. It may outlive an update that has changed its key.
-    let may_have_orphans = topic.ends.len() > 1 || ledger.has_implied_deletes;
+    let may_have_orphans = topic.ends.len() > 1 || ledger.key_changes.have_occurred;
     if may_have_orphans && !ledger.may_lack_read_rows {
         OrphanRule::Skip
-    } else if ledger.has_grown || ledger.has_implied_deletes || ledger.orphans.skipped > 0 {
+    } else if ledger.has_grown || ledger.key_changes.have_occurred || ledger.orphans.skipped > 0 {
         OrphanRule::LoadAndCount
     } else {
         OrphanRule::Load
@@ -113,9 +120,10 @@ mod tests {
     #[test]
     fn single_partition_has_orphans_only_after_a_change_of_a_key() {
         let single = topic(1, &[5]);
-        let ledger = noted(topic(1, &[3]), &single);
+        let mut ledger = noted(topic(1, &[3]), &single);
         assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Load);
-        assert_eq!(orphan_rule(&TopicLedger { has_implied_deletes: true, ..ledger }, &single), OrphanRule::Skip);
+        ledger.key_changes.note(&single.ends);
+        assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Skip);
     }
 
     #[test]

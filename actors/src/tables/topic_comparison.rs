@@ -115,7 +115,7 @@ impl TableLoader {
         let has_missed_changes = resume_from.is_none() && self.continues_rows() && has_differences;
         if (has_missed_changes || self.is_being_added_again()) && self.has_topic_ledger() {
             let now = ports.now().max(self.head.load_time);
-            topic_ledger.unfollowed.extend(TimeRange { oldest: self.head.load_time, newest: now });
+            topic_ledger.unfollowed.add(TimeRange { oldest: self.head.load_time, newest: now });
             comparison.since = Some(now);
         }
 
@@ -226,7 +226,9 @@ impl TableLoader {
             return ledger;
         }
 
-        ledger.has_implied_deletes |= reading.decoder.has_implied_deletes;
+        if reading.decoder.has_implied_deletes {
+            ledger.key_changes.note(&reading.end.next);
+        }
         if rules.versions == CopiedVersions::All && reading.has_every_offset() {
             ledger.versions_from = reading.first_times.keys().map(|partition| reading.start_time(*partition)).min();
         }

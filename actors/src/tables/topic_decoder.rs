@@ -39,19 +39,17 @@ impl TopicDecoder {
         record: &RawRecord<'_>,
     ) -> Result<Vec<SpooledRecord>, LoadError> {
         let row = self.decode_row(ports, partition, record)?;
-        let Some(delete) = record.implied_delete(self.versions.decoder.source_plan()) else {
+        let Some(deletes) = record.update_as_deletes(self.versions.decoder.source_plan()) else {
             return Ok(Vec::from_iter(row));
         };
 
-        // A problem of the old version was reported when that version was read.
+        // Only the problems of real records are reported.
         let first_problem = self.versions.first_problem.take();
-        let old_row = self.decode_row(ports, partition, &record.with_content(&delete))?;
+        let old = self.decode_row(ports, partition, &record.with_content(&deletes.old))?;
+        let new_key = self.decode_row(ports, partition, &record.with_content(&deletes.new))?.map(|new| new.key);
         self.versions.first_problem = first_problem;
 
-        // A dead letter without a key changes no row, but an erased record still deletes the old one.
-        let has_other_key =
-            |old: &SpooledRecord| row.as_ref().is_none_or(|row| !row.key.is_empty() && row.key != old.key);
-        let deletion = old_row.filter(|old| old.effect == RowEffect::Delete && has_other_key(old));
+        let deletion = old.filter(|old| old.effect == RowEffect::Delete && new_key.as_ref() != Some(&old.key));
         self.has_implied_deletes |= deletion.is_some();
         Ok(deletion.into_iter().chain(row).collect())
     }

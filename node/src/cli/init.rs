@@ -160,7 +160,7 @@ fn print_next_steps(
     match inferred.view.kind {
         InferredKind::Table if !arguments.table => {
             remark!(
-                "for counts and sums over the rows instead, name their entity with --key and their time with --time"
+                "for counts and sums over the rows instead, name their entity with --key and their time with --time; a time without an offset also needs --zone"
             );
         }
         InferredKind::ChangingRows => remark!("to read each row by its own key instead, use --table"),

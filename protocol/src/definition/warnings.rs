@@ -129,7 +129,7 @@ fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
 /// Warns about a table whose key is in the payload. A tombstone has only a record key, so it cannot delete such a row.
 fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
     // A table of files has no topic, and so no tombstones. `row_key_warnings` covers the row views.
-    if source.topic.is_empty() || table.is_row_view() {
+    if source.topic.is_empty() || table.is_row_view() || deletes_with_payloads(source, table) {
         return None;
     }
     let is_in_payload = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from == RecordPart::Payload);
@@ -140,10 +140,17 @@ fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
     ))
 }
 
+/// Whether the deletes have the whole row, so that the key can be read from the payload.
+fn deletes_with_payloads(source: &SourcePlan, rows: &ViewPlan) -> bool {
+    let of_table = rows.table.as_ref().is_some_and(|table| table.delete_if.is_some());
+    source.has_implied_deletes() && (of_table || source.row_key().is_some_and(|row_key| row_key.delete_if.is_some()))
+}
+
 fn row_key_warnings(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item = String> {
     let is_outside_record_key =
         |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
-    let key_warning = rows.keys.iter().find(|(_, key)| is_outside_record_key(key)).map(|(name, _)| format!(
+    let outside = rows.keys.iter().find(|(_, key)| is_outside_record_key(key));
+    let key_warning = outside.filter(|_| !deletes_with_payloads(source, rows)).map(|(name, _)| format!(
         "`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"
     ));
 

@@ -49,6 +49,14 @@ impl SourcePlan {
         images
     }
 
+    /// Whether the source reads rows in the envelope of Maxwell or AWS DMS. These publish no tombstones, and no delete
+    /// when an update changes a row's key.
+    #[must_use]
+    pub fn has_implied_deletes(&self) -> bool {
+        let is_old = |image: &Vec<PathStep>| matches!(&image[..], [PathStep::Name(name)] if name == "old");
+        self.has_row_topic() && self.before_images().iter().any(is_old)
+    }
+
     /// The fields whose values would change if the before image were removed.
     pub fn before_readers(&self) -> impl Iterator<Item = &FieldPlan> {
         let images = self.before_images();

@@ -17,7 +17,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
 use crate::mutations::{Mutation, enabled};
-use crate::time::{Span, TimeRange, Timestamp};
+use crate::time::{Periods, Span, Timestamp};
 
 /// The facts about a source that do not follow from its current definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,8 +72,8 @@ pub struct KnownVersions {
     pub from: Timestamp,
     /// When the first load ended.
     pub first_load: Timestamp,
-    /// The versions of this later period are absent too.
-    pub gap: TimeRange,
+    /// Versions of these later periods may be absent too.
+    pub gaps: Periods,
 }
 
 impl SourcePast {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RejectedKeys;
 use crate::ids::{Offset, TopicId};
-use crate::time::{TimeRange, Timestamp};
+use crate::time::{Periods, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicLedger {
@@ -21,18 +21,53 @@ pub struct TopicLedger {
     pub may_lack_read_rows: bool,
     /// Whether partitions were added after records had been read.
     pub has_grown: bool,
-    /// Whether an update has changed a row's key, without a delete for the old key.
-    pub has_implied_deletes: bool,
+    pub key_changes: KeyChanges,
     /// The absent rows for which the last comparison found only a record that had been read before.
     pub orphans: OrphanedRecords,
     pub awaited_snapshot: Option<AwaitedSnapshot>,
     /// The time of the oldest record, if the first load has copied all versions that the topic ever had.
     pub versions_from: Option<Timestamp>,
     /// Covers the times in which the table was removed from the definitions, or its loader missed changes.
-    pub unfollowed: TimeRange,
+    pub unfollowed: Periods,
     /// Set if retention has deleted records before they were read. See [`crate::plan::LostRows::newest`].
     pub newest_lost: Option<Timestamp>,
     pub rejected_keys: RejectedKeys,
+}
+
+/// What is known about updates that change a row's key without a delete, as those of Maxwell do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyChanges {
+    pub have_occurred: bool,
+    /// Whether the old and the new key of a row may be in different partitions, which have no common order.
+    pub may_cross_partitions: bool,
+    /// Whether compaction may have removed such an update before the loader read it.
+    pub may_be_lost: bool,
+}
+
+impl KeyChanges {
+    /// Notes such an update in a topic with these end offsets.
+    pub fn note(&mut self, ends: &BTreeMap<u32, Offset>) {
+        self.have_occurred = true;
+        self.may_cross_partitions |= ends.values().filter(|end| **end > 0).count() > 1;
+    }
+
+    fn warning(self) -> Option<&'static str> {
+        if self.may_cross_partitions {
+            Some(
+                "updates have changed the keys of rows in a topic with several partitions, so their order is uncertain, and rows may be missing or count twice; write a snapshot and all further changes to a new topic with one partition and no compaction, and change `topic`",
+            )
+        } else if self.may_be_lost {
+            Some(
+                "compaction has removed records while the loader was away; if one of them changed the key of a row, that row still counts under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
+            )
+        } else if self.have_occurred {
+            Some(
+                "updates have changed the keys of rows without a delete; the old rows are deleted, but if the topic is compacted, a new cluster may find them again; in that case, write a snapshot to a new topic without compaction, and change `topic`",
+            )
+        } else {
+            None
+        }
+    }
 }
 
 /// Counts of records that have probably outlived their tombstones, because those went to another partition.
@@ -62,11 +97,7 @@ impl TopicLedger {
                 "partitions were added to the topic, so a deleted row can stay in its old partition, where a new cluster would find it; write a snapshot to a new topic, and change `topic`".to_owned(),
             );
         }
-        if self.has_implied_deletes {
-            warnings.push(
-                "updates have changed the keys of rows without a delete; the old rows are deleted, but if the topic is compacted, a new cluster may find them again; to prevent that, write a snapshot to a new topic, and change `topic`".to_owned(),
-            );
-        }
+        warnings.extend(self.key_changes.warning().map(str::to_owned));
         if skipped > 0 {
             warnings.push(format!(
                 "{skipped} deleted rows stay deleted, although the topic still has an old record of each; {accept} would load them again"

@@ -10,6 +10,7 @@ use featuregrid_protocol::derived::RecordLookups;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableSegment;
+use featuregrid_protocol::time::Timestamp;
 
 use super::world::{DerivedWorld, LoggedRecord, NODES, partitions, start_offset};
 use crate::report::{CheckResult, InvariantViolation};
@@ -87,7 +88,7 @@ impl DerivedWorld {
     fn answer_reads(&mut self, node: usize, round: &SimLookupRound, loader: &mut DerivedLoader) -> bool {
         let plan = Arc::clone(loader.plan());
         loop {
-            let batches = loader.due_reads(round.began);
+            let batches = loader.due_reads(round.began, Timestamp(round.began.0));
             if batches.is_empty() {
                 return true;
             }

@@ -1,5 +1,6 @@
 """Maxwell and AWS DMS change a primary key with an update alone. The row must not stay under its old key."""
 
+import csv
 import json
 import random
 from collections import Counter
@@ -132,6 +133,61 @@ def test_loads_and_comparisons_give_the_rows_of_the_database(servers, kafka, lay
     assert shop.node.metric("featuregrid_retractions_unmatched_total") == 0
 
 
+@pytest.mark.quick
+def test_table_that_reads_only_the_key_loses_the_old_row(servers):
+    definitions = MAXWELL.replace("owner: { path: data.user, type: text }", "owner: { path: type, type: text }")
+    changes = [maxwell("insert", order(1)), maxwell("update", order(2), order(1))]
+    records = [{"offset": at, "log_timestamp": CREATED, "key": it[0], "payload": it[1]} for at, it in enumerate(changes)]
+    flags = ["--features", "owners", "--events", f"owners={servers.write_lines('changes.jsonl', records)}"]
+    spine = servers.write_lines("spine.jsonl", [{"id": it, "as_of": CREATED + 1} for it in (1, 2)])
+    done = featuregrid("eval", servers.write("rows.yaml", merged("project: shop", definitions)), *flags, "--spine", spine)
+    assert [row["features"]["owner"] for row in json_lines(done.stdout)] == [None, "update"]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("form", ["whole key", "array key", "large update"])
+def test_old_row_is_deleted_in_every_form_of_maxwell(servers, form):
+    large = order(2) | {"note": "x" * 70_000} if form == "large update" else order(2)
+    changes = [("insert", order(1), None), ("update", large, order(1)), ("update", order(2, "u2"), order(2))]
+    records = []
+    for offset, (op, row, old) in enumerate(changes):
+        key, payload = maxwell(op, row, old)
+        if form == "array key":
+            key = json.dumps(["shop", "orders", [{"id": row["id"]}]])
+        records.append({"offset": offset, "log_timestamp": CREATED, "key": key, "payload": payload})
+
+    definitions = MAXWELL.replace('{ from: key, path: ["pk.id"], type: int }', "{ from: key }")
+    file = servers.write("rows.yaml", merged("project: shop", definitions))
+    flags = ["--features", "ordered", "--events", f"orders={servers.write_lines('changes.jsonl', records)}"]
+    spine = servers.write_lines("spine.jsonl", [{"user": it, "as_of": CREATED + 1} for it in ("u1", "u2")])
+    done = featuregrid("eval", file, *flags, "--spine", spine)
+    assert [row["features"]["rows"] for row in json_lines(done.stdout)] == [0, 1]
+
+
+@pytest.mark.quick
+def test_key_of_dms_may_be_read_from_the_payload_without_a_warning(servers):
+    assert featuregrid("validate", servers.write("rows.yaml", merged("project: shop", DMS))).stderr == ""
+
+
+@pytest.mark.quick
+def test_old_rows_in_columns_give_a_warning_whose_advice_works(servers):
+    file = servers.write("rows.yaml", merged("project: shop", DMS))
+    spine = servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": CREATED + 1}])
+
+    def evaluate(header, *rows):
+        with open(path := servers.path("changes.csv"), "w", newline="") as export:
+            csv.writer(export).writerows([header.split(), *rows])
+        return featuregrid("eval", file, "--features", "ordered", "--events", f"orders={path}", "--spine", spine)
+
+    header = "metadata.operation data.id data.user data.created old.id"
+    done = evaluate(header, ["insert", 1, "u1", CREATED, ""], ["update", 2, "u1", CREATED, 1])
+    assert "column `old.id` has old rows" in done.stderr
+
+    header = "offset log_timestamp key payload"
+    done = evaluate(header, [0, CREATED, *dms("insert", order(1))], [1, CREATED, *dms("update", order(2), order(1))])
+    assert json_lines(done.stdout)[0]["features"] == {"rows": 1} and "warning" not in done.stderr
+
+
 def test_old_row_stays_deleted_after_the_update_has_left_the_topic(servers, kafka):
     shop = PricedPayments(servers, kafka)
     grow(shop.orders, 2)
@@ -145,7 +201,11 @@ def test_old_row_stays_deleted_after_the_update_has_left_the_topic(servers, kafk
     assert shop.sync("orders")["warnings"] == []
     publish(1, "update", order(2), order(1))
     publish(1, "update", order(2, "u2"), order(2))
-    assert "changed the keys of rows" in str(shop.sync("orders")["warnings"])
+    assert "changed the keys of rows in a topic with several partitions" in str(shop.sync("orders")["warnings"])
+    shop.sync("owners")
+    for key, is_row_key in (("id=2", True), ("user=u2", False)):
+        done = shop.node.command("erase", key, "--dry-run")
+        assert ("erase that key too" in done.stdout + done.stderr) == is_row_key
 
     admin = shop.orders.admin()
     for deleted in admin.delete_records([TopicPartition(shop.orders.name, 1, 1)]).values():

@@ -136,6 +136,26 @@ def test_miss_before_the_known_versions_is_flagged(shop, age, wait):
     assert shop.repaired() == shop.refilled() == (0, ["inexact_input"])
 
 
+def test_row_that_may_have_replaced_a_lost_version_within_the_wait_is_flagged(shop):
+    paid_at = now() - DAY
+    shop.prices.produce([price("tea", 1, paid_at - MINUTE), price("tea", 2, paid_at + 100)])
+    shop.prices.delete_records(1 / 2)
+    shop.prices.produce([price("tea", 3)])
+    shop.payments.produce([payment(paid_at)])
+    shop.start(PRICES, looking_up("prices", "price", wait="2s"))
+    shop.sync("prices", "--complete")
+    assert shop.repaired() == shop.refilled() == (2, ["inexact_input"])
+
+
+def test_payment_that_is_dated_far_ahead_is_flagged(shop):
+    shop.prices.produce([price("tea", 1)])
+    shop.start(PRICES, PRICED, repairs=False)
+    shop.sync("prices")
+    shop.payments.produce([payment(now() + 50_000, timestamp=now())])
+    until("the payment is looked up", lambda: shop.found()[0])
+    assert shop.found() == (1, ["inexact_input"])
+
+
 @pytest.mark.parametrize("table", ["prices", "orders"])
 def test_payment_from_an_outage_that_ends_with_a_comparison_is_flagged(shop, table):
     # Tombstones may have expired in any outage, so the loader compares the topic instead of following it.

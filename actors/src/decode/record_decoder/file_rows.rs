@@ -37,12 +37,10 @@ impl FileRowValues {
 
     /// The delete that must be decoded before `record`, if that is an update which changes its row's key.
     pub(crate) fn implied_delete(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<TableRecord> {
-        let delete = record.implied_delete(decoder.source_plan())?;
-        let old = record.with_content(&delete);
-        let old_fields = fields_of(decoder, &old);
-        let old = old.parsed(None, &old_fields);
-        let has_other_key = key_of(decoder, &old)? != key_of_record(decoder, record)?;
-        (has_other_key && meets_delete_if(decoder, &old)).then(|| delete.clone())
+        let deletes = record.update_as_deletes(decoder.source_plan())?;
+        let old_key = key_of_record(decoder, &record.with_content(&deletes.old))?;
+        let has_changed = key_of_record(decoder, &record.with_content(&deletes.new)) != Some(old_key);
+        (has_changed && meets_delete_if(decoder, &record.with_content(&deletes.old))).then_some(deletes.old)
     }
 
     /// Replaces [`RecordDecoder::record_and_inspect`], for any kind of source.
@@ -173,8 +171,9 @@ fn key_of_record(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<
     key_of(decoder, &record.parsed(None, &fields))
 }
 
-fn meets_delete_if(decoder: &RecordDecoder, event: &ParsedRecord<'_>) -> bool {
-    let input = input_of(decoder.reader.source_plan(), event);
+fn meets_delete_if(decoder: &RecordDecoder, record: &RawRecord<'_>) -> bool {
+    let fields = fields_of(decoder, record);
+    let input = input_of(decoder.reader.source_plan(), &record.parsed(None, &fields));
     match decoder.kind.row_key() {
         Some(row_key) => row_key.projector.deletes(&input, &mut FieldFaults::default()).unwrap_or(false),
         None => decoder.chunk.projectors.first().is_some_and(|projector| projector.table_deletes(&input)),

@@ -49,7 +49,7 @@ impl LoadingNode {
 
     /// Returns the offsets that it has copied.
     fn load(&mut self, now: &str) -> Vec<Offset> {
-        while let Some(batch) = self.loader.due_reads(MonotonicTime(at(now).0)).pop() {
+        while let Some(batch) = self.loader.due_reads(MonotonicTime(at(now).0), at(now)).pop() {
             // Each of these views has one result.
             let answers = batch.reads.iter().map(|read| {
                 let as_of = read.as_of(&self.node.plan, &self.node.plan.views[batch.selection.view], at(now));
@@ -117,6 +117,19 @@ fn each_event_gets_the_values_of_its_time() {
         shop.head().derived().unwrap().counts,
         LoaderCounts { copied: 4, refused: 1, missed: 1, ..LoaderCounts::default() }
     );
+}
+
+#[test]
+fn event_that_is_dated_ahead_waits_for_the_rows_of_its_time_or_is_marked() {
+    for (time, expected) in [("12:00:02", (text("toys"), None)), ("12:00:30", (text("food"), Some(LookupMark::Later)))]
+    {
+        let mut shop = LoadingNode::new();
+        shop.push("12:00:00", &payment(at(time), "m1", 10));
+        shop.load("12:00:00");
+        shop.put_merchant("12:00:01", "m1", "toys");
+        shop.load("12:00:03");
+        assert_eq!(shop.values(MERCHANT), [expected]);
+    }
 }
 
 #[test]

@@ -142,6 +142,21 @@ fn a_value_is_unknown_after_a_change_that_the_loader_may_have_missed() {
 }
 
 #[test]
+fn versions_are_unknown_for_an_outage_in_which_compaction_has_removed_a_record() {
+    for is_compacted in [false, true] {
+        let mut rig = TableRig::defined(TABLE);
+        rig.topic.push(row(Some(10), 1));
+        load(&rig, LoadMode::Periodic);
+
+        rig.topic.extend([row(Some(20), 1), row(Some(30), 1)]);
+        rig.removed.extend(is_compacted.then_some(1));
+        rig.now = hour(2);
+        let unfollowed = rig.load(LoadMode::Periodic).unwrap().topic.unfollowed;
+        assert_eq!([-1, 1, 3].map(|time| unfollowed.contains(hour(time))), [false, is_compacted, false]);
+    }
+}
+
+#[test]
 fn an_uncertain_row_flags_a_count_until_it_is_replaced() {
     let rows = rows_with_plain_time();
     let by_feature = rows.replace("sum: v + w,", "count: true, where: v > 5,");

@@ -20,8 +20,8 @@ use crate::input::cell::{TableCell, looks_like_json, repaired};
 use crate::input::shapes::SeenShapes;
 use crate::input::{TableBatch, names};
 
-/// A warning for each column that could hold a field which is read from another column, and for each one whose times
-/// may be shifted by mistake.
+/// A warning for each column that could hold a field which is read from another column, for each one whose times may
+/// be shifted by mistake, and for old rows that are not read.
 pub(super) fn header_warnings(layout: &TableLayout<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for ((field, _), place) in named_slots(layout.file.source).zip(&layout.fields) {
@@ -30,7 +30,17 @@ pub(super) fn header_warnings(layout: &TableLayout<'_>) -> Vec<String> {
         }
         warnings.extend(zone_warning(layout, field, place));
     }
+    warnings.extend(old_rows_warning(layout));
     warnings
+}
+
+/// Only a payload shows that an update of Maxwell or AWS DMS has changed its row's key.
+fn old_rows_warning(layout: &TableLayout<'_>) -> Option<String> {
+    let is_old_row = |name: &&String| name.split('.').next().is_some_and(|member| names::are_alike(member, "old"));
+    let column = layout.names.iter().find(is_old_row).filter(|_| layout.file.source.has_implied_deletes())?;
+    Some(format!(
+        "column `{column}` has old rows, which are not read from columns, so a row whose key has changed also stays under its old key; if keys change, export the records with the columns `offset`, `log_timestamp`, `key` and `payload`"
+    ))
 }
 
 /// An archive of a topic labels the wall-clock times of Debezium as UTC, and so looks like an export of true times.

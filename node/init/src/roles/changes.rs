@@ -50,12 +50,28 @@ pub(super) fn layout(
     }
 
     envelopes.check_row_identity(sample)?;
+    sample.warnings.extend(key_change_warning(layout, sample));
     if layout == ChangeLayout::Dms {
-        let warning = "an update of a primary key arrives without a delete, so the row would also stay under its old key; if primary keys change, let the task send before images with the `FieldName` `old`, and read the key's fields from `data`";
-        sample.warnings.push(warning.to_owned());
         sample.warnings.extend(before_image_warning(sample));
     }
     Ok(Some(layout))
+}
+
+/// What the user must do so that an update of a primary key deletes the old row.
+fn key_change_warning(layout: ChangeLayout, sample: &EventSample) -> Option<String> {
+    let remedy = match layout {
+        ChangeLayout::Debezium | ChangeLayout::Flattened => return None,
+        ChangeLayout::Maxwell => "",
+        ChangeLayout::Dms if sample.has(RecordPart::Payload, &["old"]) => {
+            "read the fields of the row's key from `data`, and "
+        }
+        ChangeLayout::Dms => {
+            "let the task send before images with the `FieldName` `old`, read the fields of the row's key from `data`, and "
+        }
+    };
+    Some(format!(
+        "if primary keys change, {remedy}keep the table's changes in one partition of a topic without compaction; no delete is published for the old key, so the row may otherwise count twice"
+    ))
 }
 
 /// DMS sends the old row under a name that its task chooses, but only `old` is known to hold such a row.

@@ -17,6 +17,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourceKind, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
 use futures_util::future::join_all;
 
 use super::DerivedSources;
@@ -31,6 +32,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lookups for the records that a loader has buffered at one moment.
 pub(super) struct LookupRound {
     began: MonotonicTime,
+    began_by_wall_clock: Timestamp,
     loads_files: bool,
     /// Where the logs of `sources` ended after `began`.
     ends: OffsetVector,
@@ -41,7 +43,13 @@ pub(super) struct LookupRound {
 impl LookupRound {
     /// With `loads_files`, file-backed tables are also reloaded before they are read.
     pub(super) fn new(loads_files: bool) -> Self {
-        Self { began: clock::monotonic(), loads_files, ends: OffsetVector::default(), sources: BTreeSet::new() }
+        Self {
+            began: clock::monotonic(),
+            began_by_wall_clock: clock::wall(),
+            loads_files,
+            ends: OffsetVector::default(),
+            sources: BTreeSet::new(),
+        }
     }
 
     pub(super) fn has_read(&self) -> bool {
@@ -56,7 +64,7 @@ impl LookupRound {
     ) -> Result<(), ClassifiedError> {
         let plan = &*Arc::clone(loader.plan());
         loop {
-            let batches = loader.due_reads(self.began);
+            let batches = loader.due_reads(self.began, self.began_by_wall_clock);
             if batches.is_empty() {
                 return Ok(());
             }

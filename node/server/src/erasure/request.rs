@@ -9,6 +9,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use tokio::time::timeout_at;
 
 use super::checks::{check_keys, require_level};
@@ -60,11 +61,32 @@ impl ErasureService {
                 shared_record_warnings(&plan, &join_keys),
                 before_image_warnings(&plan, &join_keys),
                 unplaced.erasure_warnings(&join_keys),
+                self.former_key_warnings(&plan, &join_keys),
             ]
             .concat(),
             has_changing_rows: sources.iter().any(|source| source.has_row_key()),
             join_keys,
         })
+    }
+
+    /// One warning for each source in which updates have changed these join keys, as the primary key of its rows.
+    fn former_key_warnings(&self, plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
+        let has_changed_keys = |rows: &&ViewPlan| {
+            let log = || self.services.segment_logs.of(rows.source);
+            let has_join_key = rows.keys.iter().any(|(name, _)| join_keys.contains(name));
+            rows.table.is_some()
+                && has_join_key
+                && log().of_last(|head| head.cursor.ledger.topic.key_changes.have_occurred)
+        };
+        let warning = |rows: &ViewPlan| {
+            let source = plan.source_of(rows);
+            format!(
+                "{} `{}` has rows whose key has changed, and their earlier versions belong to the old key; if an erased row had another key before, erase that key too",
+                source.noun(),
+                source.name
+            )
+        };
+        plan.served_views().filter(has_changed_keys).map(warning).collect()
     }
 
     /// Erases the keys, and returns the erasure's index in the control log. Table loaders are paused (*held*)

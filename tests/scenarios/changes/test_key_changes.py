@@ -137,10 +137,14 @@ def test_loads_and_comparisons_give_the_rows_of_the_database(servers, kafka, lay
 def test_table_that_reads_only_the_key_loses_the_old_row(servers):
     definitions = MAXWELL.replace("owner: { path: data.user, type: text }", "owner: { path: type, type: text }")
     changes = [maxwell("insert", order(1)), maxwell("update", order(2), order(1))]
-    records = [{"offset": at, "log_timestamp": CREATED, "key": it[0], "payload": it[1]} for at, it in enumerate(changes)]
+    records = [
+        {"offset": at, "log_timestamp": CREATED, "key": it[0], "payload": it[1]} for at, it in enumerate(changes)
+    ]
     flags = ["--features", "owners", "--events", f"owners={servers.write_lines('changes.jsonl', records)}"]
     spine = servers.write_lines("spine.jsonl", [{"id": it, "as_of": CREATED + 1} for it in (1, 2)])
-    done = featuregrid("eval", servers.write("rows.yaml", merged("project: shop", definitions)), *flags, "--spine", spine)
+    done = featuregrid(
+        "eval", servers.write("rows.yaml", merged("project: shop", definitions)), *flags, "--spine", spine
+    )
     assert [row["features"]["owner"] for row in json_lines(done.stdout)] == [None, "update"]
 
 

@@ -19,11 +19,11 @@ def method():
     return import_package()._wire.GET_FEATURES
 
 
-def reader(address):
+def reader(address, timeout=PATIENCE_SECONDS):
     """A function from the fields of a request to its reply."""
     channel, read = grpc.insecure_channel(address, [("grpc.max_receive_message_length", -1)]), method()
     call = channel.unary_unary(read.path, read.request.SerializeToString, read.response.FromString)
-    return lambda **fields: call(read.request(**fields), timeout=PATIENCE_SECONDS)
+    return lambda **fields: call(read.request(**fields), timeout=timeout)
 
 
 def entities(keys):

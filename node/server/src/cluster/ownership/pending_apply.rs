@@ -90,6 +90,7 @@ impl RequestedChange {
                 |request: &BackfillRequest| request.import.as_ref().map(|import| (import.source, import.id));
             return requested.definitions == running.definitions
                 && requested.rebuild == running.rebuild
+                && requested.fill == running.fill
                 && import_id(&requested) == import_id(&running);
         }
         change == latest
@@ -188,5 +189,28 @@ impl PendingApply {
     pub(super) fn time_out(self) {
         let why = ApplyError::Timeout(self.why.clone());
         self.end(Err(why));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::backfill::FillRequest;
+
+    use super::*;
+
+    #[test]
+    fn running_repair_does_not_stand_in_for_a_refill() {
+        let entry = |fill| {
+            let request = BackfillRequest { fill, ..BackfillRequest::default() };
+            ControlChange::backfill(FormatLevel::NEWEST, String::new(), OffsetVector::default(), request)
+        };
+        let sources = BTreeSet::from(["enriched".to_owned()]);
+        let repair = entry(FillRequest { repair: sources.clone(), ..FillRequest::default() });
+        let refill = entry(FillRequest { refill: sources, ..FillRequest::default() });
+
+        let requested =
+            RequestedChange::Entry { change: refill.clone(), after: ControlIndex(1), upgraded_nodes: BTreeSet::new() };
+        assert!(requested.is_in_force(&refill, FormatLevel::NEWEST));
+        assert!(!requested.is_in_force(&repair, FormatLevel::NEWEST));
     }
 }

@@ -14,13 +14,14 @@
 //! - `event` tracks the progress of one event's lookups.
 //! - `loader` batches the reads, and `partition` turns the parent's records into the files of the derived log.
 //! - `repair` finds the marked values to recompute, and `repair_schedule` decides when, within a `repair_budget`.
-//! - `lost_hits` reports the values that a fill no longer finds.
+//! - `lost_hits` reports the values that a fill no longer finds, and `premature` those that it has read too early.
 
 mod evaluator;
 mod event;
 mod loader;
 mod lost_hits;
 mod partition;
+mod premature;
 mod read_time;
 mod repair;
 mod repair_budget;
@@ -30,6 +31,7 @@ pub use self::evaluator::{LookupEvaluator, LookupRead};
 pub use self::event::EventLookups;
 pub use self::loader::{DerivedLoader, LookupBatch};
 pub use self::lost_hits::LostHits;
+pub use self::premature::PrematureLookups;
 pub use self::repair::DueRepair;
 pub use self::repair_budget::RepairBudget;
 pub use self::repair_schedule::{RepairDelay, RepairEnd, RepairSchedule};

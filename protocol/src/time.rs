@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use self::cycle::{CYCLE_YEARS, LAST_YEAR};
-pub use self::periods::Periods;
+pub use self::periods::TimePeriods;
 pub use self::range::TimeRange;
 
 /// Microseconds since 1970-01-01T00:00:00Z.

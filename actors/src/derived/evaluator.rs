@@ -63,6 +63,8 @@ pub struct LookupEvaluator {
     readable: Arc<Plan>,
     /// True in the live loader. False in a fill, which cannot read present values.
     is_live: bool,
+    /// In a cluster's fill, the time up to which the rows of topics were loaded.
+    loaded_until: Option<Timestamp>,
     lookups: Vec<CompiledLookup>,
     /// The indexes of the parent source's fields that keys and request values use.
     slots: Vec<FieldSlot>,
@@ -138,7 +140,8 @@ impl LookupEvaluator {
         // The first `derived.inherited` fields of a derived source are those of its parent.
         let slots = derived.lookups.iter().flat_map(|lookup| lookup.slots()).filter(|slot| *slot < derived.inherited);
         let slots = Vec::from_iter(BTreeSet::from_iter(slots));
-        let mut evaluator = Self { definitions, source, derived, readable, is_live, lookups: Vec::new(), slots };
+        let mut evaluator =
+            Self { definitions, source, derived, readable, is_live, loaded_until: None, lookups: Vec::new(), slots };
         evaluator.lookups = (0..evaluator.derived.lookups.len()).map(|lookup| evaluator.compile(lookup)).collect();
         Some(evaluator)
     }
@@ -153,6 +156,11 @@ impl LookupEvaluator {
         readable.services.clear();
         readable.sinks.clear();
         Self::new(Arc::clone(plan), source, Arc::new(readable), false)
+    }
+
+    /// Makes a fill mark its reads of a topic's rows that are later than `time`.
+    pub fn set_loaded_until(&mut self, time: Timestamp) {
+        self.loaded_until = Some(time);
     }
 
     fn compile(&self, lookup: usize) -> CompiledLookup {
@@ -261,6 +269,7 @@ impl LookupEvaluator {
             missed: 0,
             backdated: 0,
             may_have_had_row: 0,
+            premature_by: None,
         }
     }
 
@@ -381,8 +390,10 @@ impl LookupEvaluator {
         let is_guess = (event.may_have_had_row >> lookup) & 1 == 1;
         // The live loader leaves these to a repair, whose fill reports how many events they concern.
         let lacks_versions = is_guess || coverage == VersionCoverage::Unknown || view.lead(event) == ClockLead::TooLong;
+        let premature_by = self.premature_by(event, lookup, view, waited);
+        event.premature_by = event.premature_by.max(premature_by);
         // All values of the lookup share two marks: one for the time of the read, and one from the inputs of its key.
-        let time_mark = if step == LookupStep::Later || (lacks_versions && self.is_live) {
+        let time_mark = if step == LookupStep::Later || premature_by.is_some() || (lacks_versions && self.is_live) {
             Some(LookupMark::Later)
         } else if self.is_live {
             is_rounded.then_some(LookupMark::Rounded)
@@ -392,6 +403,14 @@ impl LookupEvaluator {
         };
         let shared_mark = time_mark.max(flagged_mark(event, needs.iter().copied()));
         Self::store_readings(event, view, readings, shared_mark);
+    }
+
+    /// If a fill has read rows that may still change, how much later they will be final.
+    fn premature_by(&self, event: &EventLookups, lookup: usize, view: &LookedUpView, waited: Span) -> Option<Span> {
+        let loaded_until = self.loaded_until.filter(|_| view.arrival != ArrivalRule::Ignored)?;
+        let cutoff = view.first_read(event).cutoff;
+        // A repetition may miss the row, and then needs the whole `wait`.
+        (cutoff + waited > loaded_until).then(|| cutoff + self.derived.lookups[lookup].wait - loaded_until)
     }
 
     /// Stores the final readings of a lookup in its open inputs. Each new value gets at least `shared_mark`.

@@ -8,7 +8,7 @@
 
 use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue};
 use featuregrid_protocol::plan::FillPlan;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::Value;
 use smallvec::SmallVec;
 
@@ -32,6 +32,8 @@ pub struct EventLookups {
     pub(super) backdated: u32,
     /// A bit for each lookup whose first read has found no row, although its table may have had one.
     pub(super) may_have_had_row: u32,
+    /// How much too early a fill has made a lookup of this event.
+    pub(super) premature_by: Option<Span>,
 }
 
 /// The next read of a lookup.

@@ -15,13 +15,14 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
-use super::version_clock::{RecentVersions, USUAL_TRANSIT, VersionClock};
+use super::version_clock::{self, RecentVersions, USUAL_TRANSIT, VersionClock};
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of, topic_changes};
 use crate::decode::{RawRecord, RecordHeaders};
@@ -29,6 +30,8 @@ use crate::decode::{RawRecord, RecordHeaders};
 /// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
 /// comparisons.
 const ABSENCE_ALLOWED: Span = Span::seconds(60);
+/// Compaction does not reach the records that a loader reads within this time of being at the end.
+const BEFORE_COMPACTION: Span = Span::seconds(5);
 /// The pause after a refused comparison.
 const RETRY_AFTER: Span = Span::seconds(60);
 
@@ -41,6 +44,22 @@ pub(super) struct TopicCursor {
     pub(super) last: TopicFingerprints,
     /// When the loader was last at the end of the topic.
     pub(super) at_end: Timestamp,
+}
+
+impl TopicCursor {
+    /// Whether a gap in the offsets after this cursor must be blamed on compaction, and not on transaction markers.
+    fn suspects_gaps(&self, is_compacted: bool, now: Timestamp) -> bool {
+        let ends_with_marker = |(partition, last): (&u32, &RecordFingerprint)| {
+            self.next.get(partition).is_some_and(|next| last.offset + 1 < *next)
+        };
+        let absence = now - self.at_end;
+        if self.last.iter().any(ends_with_marker) {
+            is_compacted && absence > ABSENCE_ALLOWED
+        } else {
+            // The topic's present settings do not matter, because they may have changed during the absence.
+            absence > BEFORE_COMPACTION
+        }
+    }
 }
 
 impl TableLoader {
@@ -160,9 +179,7 @@ impl TableLoader {
         let mut decoder = None;
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
-        // Transaction markers leave gaps in the offsets too. Compaction does not reach the newest records, so a gap is
-        // suspect only after an absence.
-        let may_be_compacted = tombstone_retention.is_some() && now - at_end > ABSENCE_ALLOWED;
+        let may_be_compacted = from.suspects_gaps(tombstone_retention.is_some(), now);
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -199,6 +216,9 @@ impl TableLoader {
                     let since = clock.time(partition, &row.key, record.log_timestamp);
                     row.record.add_header(RecordHeaders::FIRST_TIMESTAMP, since.to_string());
                     writer.cursor.ledger.versions.newest = Some(clock.newest());
+                    if has_topic_ledger && version_clock::is_redated(record.log_timestamp, since) {
+                        writer.cursor.ledger.topic.last_redated = Some(now);
+                    }
                 }
                 writer.push_followed(row)?;
             }
@@ -268,5 +288,21 @@ pub(super) fn warnings(report: &LoadReport) -> Vec<String> {
             "the last load has rejected {rejected} of {} rows; `featuregrid dlq ls` shows why",
             loaded + rejected
         )],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gaps_of_a_transactional_topic_are_suspect_only_after_a_long_absence_with_compaction() {
+        let suspects = |next, is_compacted| {
+            let last = [(0, RecordFingerprint { offset: 7, leader_epoch: 0, checksum: 0 })].into();
+            let cursor = TopicCursor { next: [(0, next)].into(), last, at_end: Timestamp(0) };
+            [1, 30, 90].map(|absence| cursor.suspects_gaps(is_compacted, Timestamp(0) + Span::seconds(absence)))
+        };
+        assert_eq!([suspects(8, false), suspects(8, true)], [[false, true, true]; 2]);
+        assert_eq!([suspects(9, false), suspects(9, true)], [[false; 3], [false, false, true]]);
     }
 }

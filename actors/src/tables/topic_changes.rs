@@ -37,6 +37,7 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }
     ledger.id = Some(topic.id);
+    ledger.key_changes.is_compacted |= topic.tombstone_retention.is_some();
 
     let has_read_records = ledger.read.values().any(|next| *next > 0);
     ledger.has_grown |= has_read_records && topic.ends.len() > ledger.read.len();

@@ -11,6 +11,13 @@ use featuregrid_protocol::time::{Span, Timestamp};
 pub(super) const USUAL_TRANSIT: Span = Span::seconds(2);
 /// The number of rows whose times are remembered, which takes about 2 MB.
 const RECENT_ROWS_MAX: usize = 1 << 16;
+/// How far a producer's clock may be ahead of the loader's without a warning.
+const USUAL_SKEW: Span = Span::millis(100);
+
+/// Whether a version's `time` is notably different from the `timestamp` of its record, if that has one.
+pub(super) fn is_redated(timestamp: Timestamp, time: Timestamp) -> bool {
+    timestamp != Timestamp::MAX && (timestamp > time + USUAL_SKEW || timestamp < time - USUAL_TRANSIT)
+}
 
 /// The times of a table's newest versions, which the loader keeps in memory between loads. With these, a record that
 /// another row's record has overtaken can keep its timestamp, while the times of each row still never decrease.

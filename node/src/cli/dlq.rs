@@ -141,6 +141,9 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         for cause in &causes {
             remark!("{cause}");
         }
+        if rows.is_empty() {
+            remark!("without `kafka.dead_letters`, each node keeps its own dead letters; choose one with --address");
+        }
         if rows.len() > causes.len() {
             remark!("`featuregrid dlq show --partition N --offset N` explains any of them");
         }

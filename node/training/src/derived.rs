@@ -24,7 +24,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 
 pub(crate) use self::answers::{LookedUpFacts, PastAnswer, PastRead, looked_up_scope};
-pub use self::fill::FillJob;
+pub use self::fill::{FillJob, FillOutcome};
 use self::pass::LookupPass;
 use self::temporary::TemporaryBlocks;
 use crate::TrainingOptions;

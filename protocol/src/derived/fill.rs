@@ -99,7 +99,7 @@ pub struct FillIndex {
     /// The offset before which no value needs a repair, by partition number.
     pub ends: BTreeMap<u32, Offset>,
     /// Whether some values before `ends` still need a repair, because the view that they were read from had approximate
-    /// lookups itself.
+    /// lookups itself, or because their events were dated ahead.
     pub has_inherited: bool,
     /// The number of lookups that this fill computed.
     pub computed: u64,

@@ -17,7 +17,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
 use crate::mutations::{Mutation, enabled};
-use crate::time::{Periods, Span, Timestamp};
+use crate::time::{Span, TimePeriods, Timestamp};
 
 /// The facts about a source that do not follow from its current definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub struct KnownVersions {
     /// When the first load ended.
     pub first_load: Timestamp,
     /// Versions of these later periods may be absent too.
-    pub gaps: Periods,
+    pub gaps: TimePeriods,
 }
 
 impl SourcePast {

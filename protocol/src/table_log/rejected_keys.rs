@@ -42,6 +42,16 @@ impl RejectedKeys {
         self.has_overflowed || self.hashes.contains(&short_hash(key))
     }
 
+    /// Names the rows that are absent or outdated until their next change.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let count = self.hashes.len();
+        let bound = if self.has_overflowed { "more than " } else { "" };
+        (count > 0 || self.has_overflowed).then(|| format!(
+            "the last change of {bound}{count} rows was rejected, so they are absent or outdated; `featuregrid dlq ls` shows why; publish or delete each of them again"
+        ))
+    }
+
     /// The set with which a comparison begins. A comparison reads all records, and so finds the keys that did not fit.
     #[must_use]
     pub fn without_overflow(&self) -> Self {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RejectedKeys;
 use crate::ids::{Offset, TopicId};
-use crate::time::{Periods, Timestamp};
+use crate::time::{TimePeriods, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicLedger {
@@ -28,10 +28,12 @@ pub struct TopicLedger {
     /// The time of the oldest record, if the first load has copied all versions that the topic ever had.
     pub versions_from: Option<Timestamp>,
     /// Covers the times in which the table was removed from the definitions, or its loader missed changes.
-    pub unfollowed: Periods,
+    pub unfollowed: TimePeriods,
     /// Set if retention has deleted records before they were read. See [`crate::plan::LostRows::newest`].
     pub newest_lost: Option<Timestamp>,
     pub rejected_keys: RejectedKeys,
+    /// When a version last got another time than its record's timestamp, because that was implausible.
+    pub last_redated: Option<Timestamp>,
 }
 
 /// What is known about updates that change a row's key without a delete, as those of Maxwell do.
@@ -42,6 +44,8 @@ pub struct KeyChanges {
     pub may_cross_partitions: bool,
     /// Whether compaction may have removed such an update before the loader read it.
     pub may_be_lost: bool,
+    /// Whether the topic was ever seen to be compacted.
+    pub is_compacted: bool,
 }
 
 impl KeyChanges {
@@ -60,9 +64,9 @@ impl KeyChanges {
             Some(
                 "compaction has removed records while the loader was away; if one of them changed the key of a row, that row still counts under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
             )
-        } else if self.have_occurred {
+        } else if self.have_occurred && self.is_compacted {
             Some(
-                "updates have changed the keys of rows without a delete; the old rows are deleted, but if the topic is compacted, a new cluster may find them again; in that case, write a snapshot to a new topic without compaction, and change `topic`",
+                "updates have changed the keys of rows without a delete; the old rows are deleted, but the topic is compacted, so a new cluster may find them again; write a snapshot to a new topic without compaction, and change `topic`",
             )
         } else {
             None

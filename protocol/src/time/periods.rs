@@ -8,9 +8,9 @@ const PERIODS_MAX: usize = 8;
 
 /// Disjoint periods in ascending order, followed by empty ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Periods([TimeRange; PERIODS_MAX]);
+pub struct TimePeriods([TimeRange; PERIODS_MAX]);
 
-impl Periods {
+impl TimePeriods {
     #[must_use]
     pub fn contains(&self, time: Timestamp) -> bool {
         self.0.iter().any(|period| period.contains(time))
@@ -48,13 +48,13 @@ mod tests {
         TimeRange { oldest: Timestamp(oldest), newest: Timestamp(newest) }
     }
 
-    fn times(periods: &Periods) -> Vec<i64> {
+    fn times(periods: &TimePeriods) -> Vec<i64> {
         (0..100).filter(|time| periods.contains(Timestamp(*time))).collect()
     }
 
     #[test]
     fn time_between_periods_is_not_included() {
-        let mut periods = Periods::default();
+        let mut periods = TimePeriods::default();
         for added in [period(7, 8), period(1, 2), period(2, 3), period(5, 4)] {
             periods.add(added);
         }
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn full_set_joins_its_closest_periods() {
-        let mut periods = Periods::default();
+        let mut periods = TimePeriods::default();
         for time in [0, 10, 20, 30, 32, 50, 60, 70, 80] {
             periods.add(period(time, time));
         }

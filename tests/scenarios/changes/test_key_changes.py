@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from derived_shop import now
+from kafka_topics import Topic
 from list_shop import merged
 from priced_payments import PricedPayments, grow
 from servers import Servers, featuregrid, json_lines
@@ -192,6 +193,25 @@ def test_old_rows_in_columns_give_a_warning_whose_advice_works(servers):
     assert json_lines(done.stdout)[0]["features"] == {"rows": 1} and "warning" not in done.stderr
 
 
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_warnings_name_a_rejected_row_until_it_returns_and_compaction_only_if_it_is_on(servers, kafka, policy):
+    shop = PricedPayments(servers, kafka)
+    shop.orders = Topic(kafka, config={"cleanup.policy": policy})
+
+    def warnings_after(*change):
+        key, payload = maxwell(*change)
+        shop.orders.produce([{"key": key, "value": payload}])
+        return str(shop.sync("orders")["warnings"])
+
+    shop.start(MAXWELL)
+    warnings_after("insert", order(1))
+    assert "has rejected 1" in warnings_after("update", order(2) | {"note": "x" * 70_000}, order(1))
+    assert "the last change of 1 rows was rejected" in warnings_after("insert", order(3))
+    warnings = warnings_after("insert", order(2))
+    assert "rejected" not in warnings and ("the topic is compacted" in warnings) == (policy == "compact")
+    assert shop.read("ordered") == (2, [])
+
+
 def test_old_row_stays_deleted_after_the_update_has_left_the_topic(servers, kafka):
     shop = PricedPayments(servers, kafka)
     grow(shop.orders, 2)
@@ -207,9 +227,10 @@ def test_old_row_stays_deleted_after_the_update_has_left_the_topic(servers, kafk
     publish(1, "update", order(2, "u2"), order(2))
     assert "changed the keys of rows in a topic with several partitions" in str(shop.sync("orders")["warnings"])
     shop.sync("owners")
-    for key, is_row_key in (("id=2", True), ("user=u2", False)):
+    # The node cannot tell whether `user` is another name for a column of the row key.
+    for key in ("id=2", "user=u2"):
         done = shop.node.command("erase", key, "--dry-run")
-        assert ("erase that key too" in done.stdout + done.stderr) == is_row_key
+        assert "erase that key too" in done.stdout + done.stderr
 
     admin = shop.orders.admin()
     for deleted in admin.delete_records([TopicPartition(shop.orders.name, 1, 1)]).values():

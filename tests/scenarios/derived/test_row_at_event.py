@@ -156,6 +156,80 @@ def test_payment_that_is_dated_far_ahead_is_flagged(shop):
     assert shop.found() == (1, ["inexact_input"])
 
 
+@pytest.mark.parametrize("dated_by", ["field", "record"])
+def test_refill_waits_for_the_time_of_a_payment_that_is_dated_ahead(shop, dated_by):
+    shop.prices.produce([price("tea", 1)])
+    node = shop.start(PRICES, PRICED, repairs=False)
+    shop.sync("prices")
+    ahead = now() + 20_000
+    shop.payments.produce([payment(ahead, timestamp=now()) if dated_by == "field" else payment(now(), timestamp=ahead)])
+    until("the payment is looked up", lambda: shop.found()[0])
+    node.command("apply", shop.file, "--refill", "enriched", "--detach")
+
+    until("the price may change", lambda: now() > ahead - 5000)
+    changed_at = now()
+    shop.prices.produce([price("tea", 2, changed_at)])
+    until("the refill has ended", lambda: not shop.found()[1])
+    # On a very slow machine, the price may have changed after the payment.
+    assert shop.found() == shop.refilled() == (2 if changed_at <= ahead else 1, [])
+
+
+def test_payment_that_is_too_far_ahead_to_wait_for_keeps_its_flag(shop):
+    shop.prices.produce([price("tea", 1)])
+    shop.start(PRICES, PRICED)
+    shop.sync("prices")
+    shop.payments.produce([payment(now(), timestamp=now() + 30 * MINUTE)])
+    until("the payment is looked up", lambda: shop.found()[0])
+    assert shop.repaired() == shop.refilled() == (1, ["inexact_input"])
+    assert "1 events are dated ahead" in shop.warnings("enriched")
+
+
+def test_refill_replaces_a_repair_of_the_same_source(shop):
+    shop.prices.produce([price("tea", 1)])
+    node = shop.start(PRICES, PRICED)
+    shop.sync("prices")
+    # This payment holds up its repair.
+    shop.payments.produce([payment(now() + 4 * MINUTE, timestamp=now())])
+    until("the repair has begun", lambda: "a repair replaces" in node.log())
+    node.command("apply", shop.file, "--refill", "enriched", "--detach")
+    until("the refill has replaced it", lambda: "another change has replaced it" in node.log())
+
+
+@pytest.mark.parametrize("shift", [MINUTE, -MINUTE], ids=["ahead", "behind"])
+def test_row_that_does_not_count_from_its_timestamp_gives_a_warning_if_it_is_looked_up(shop, shift):
+    shop.prices.produce([price("tea", 1)])
+    shop.start(PRICES)
+    shop.sync("prices")
+    shop.prices.produce([price("tea", 2, now() + shift)])
+    assert shop.sync("prices")["warnings"] == []
+    shop.apply(PRICES, PRICED)
+    assert "counts from its arrival" in shop.warnings("prices")
+
+
+def test_payment_from_a_short_outage_in_which_the_topic_was_compacted_is_flagged(servers):
+    kafka = servers.kafka(MORE_PROPERTIES="log.cleaner.enable=true\nlog.cleaner.backoff.ms=200")
+    shop = PricedPayments(servers, kafka)
+    compacted = {"cleanup.policy": "compact", "segment.ms": "500", "min.cleanable.dirty.ratio": "0"}
+    shop.prices = Topic(kafka, config=compacted)
+    shop.prices.produce([price("tea", 1)])
+    shop.start(PRICES, PRICED)
+    shop.sync("prices")
+    shop.node.stop()
+    stopped = now()
+    shop.prices.produce([price("tea", 2)])
+    shop.payments.produce([payment(next_millisecond())])
+    shop.prices.produce([price("tea", 3, next_millisecond())])
+
+    def has_lost_the_price():
+        # The cleaner leaves out the open segment.
+        shop.prices.produce([price("cup", 1)])
+        return now() > stopped + 6000 and 1 not in (record.offset() for record in shop.prices.records())
+
+    until("the second price is removed", has_lost_the_price)
+    shop.node.start().ready()
+    assert shop.repaired()[1] == shop.refilled()[1] == ["inexact_input"]
+
+
 @pytest.mark.parametrize("table", ["prices", "orders"])
 def test_payment_from_an_outage_that_ends_with_a_comparison_is_flagged(shop, table):
     # Tombstones may have expired in any outage, so the loader compares the topic instead of following it.

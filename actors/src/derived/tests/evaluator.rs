@@ -121,6 +121,23 @@ fn a_lookup_waits_for_its_key_and_has_its_mark() {
 }
 
 #[test]
+fn a_fill_marks_a_row_that_may_still_change_and_is_repeated_if_its_time_is_near() {
+    let later = Some(LookupMark::Later);
+    for (loaded_until, mark, repeat_after) in
+        [("12:00:06", None, None), ("12:00:00.000999", later, Some(Span::seconds(7))), ("11:00:00", later, None)]
+    {
+        let mut past = EvaluatedEvent::in_fill(SHOP, [later, None], &[]);
+        past.evaluator.set_loaded_until(at(loaded_until));
+        past.answer(MERCHANT, found(text("toys")));
+        assert_eq!(past.result(MERCHANT), (text("toys"), mark));
+
+        let mut premature = crate::derived::PrematureLookups::default();
+        premature.add(&[past.event]);
+        assert_eq!((premature.repeat_after(), premature.warning("enriched").is_some()), (repeat_after, mark.is_some()));
+    }
+}
+
+#[test]
 fn a_null_key_needs_no_read() {
     let mut live = EvaluatedEvent::live(&two_rounds(), &two_rounds());
     (0..2).for_each(|_| _ = live.answer(MERCHANT, absent(ValueStatus::NotFound)));

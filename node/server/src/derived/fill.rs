@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use featuregrid_actors::derived::PrematureLookups;
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_actors::tables::TableStaging;
 use featuregrid_archive::{HistoryReader, PastError, StoredFills};
@@ -22,12 +23,13 @@ use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_base::{clock, memory};
 use featuregrid_object_store::record::get_stored;
+use featuregrid_protocol::derived::FillIndex;
 use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::{BackfillPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_training::derived::FillJob;
+use featuregrid_training::derived::{FillJob, FillOutcome};
 use featuregrid_training::progress::TrainingProgress;
 use thiserror::Error;
 
@@ -131,11 +133,45 @@ impl RunningFill<'_> {
             return Ok(());
         }
 
+        // These two waits usually make the repetition unnecessary. They cannot know the Kafka timestamps of the events.
         self.await_second_reads().await;
+        if let Some(time) = self.time_of_last_read() {
+            self.await_time(time).await;
+        }
+
+        let mut outcome = self.attempt().await?;
+        if let Some(time) = outcome.repeat_at {
+            self.await_time(time).await;
+            outcome = self.attempt().await?;
+        }
+        self.publish(outcome.index).await.map_err(FillError::Job)
+    }
+
+    /// Computes the lookups with all rows that exist now.
+    async fn attempt(&self) -> Result<FillOutcome, FillError> {
+        let loaded_until = clock::wall();
         let needed = self.needed_offsets().await.map_err(FillError::Input)?;
         self.await_applied(&needed).await;
         self.await_history(needed).await;
-        self.compute().await.map_err(FillError::Job)
+        self.compute(loaded_until).await.map_err(FillError::Job)
+    }
+
+    /// When the newest event last reads the rows of a topic, unless that is too far ahead to wait for.
+    fn time_of_last_read(&self) -> Option<Timestamp> {
+        let target = &self.backfill.target;
+        let reads_topic = |view: &str| target.view(view).is_some_and(|view| target.source_of(view).has_row_topic());
+        let lookups = target.sources.derived(self.source)?.lookups.iter();
+        let wait = lookups.filter(|lookup| reads_topic(&lookup.view)).map(|lookup| lookup.wait).max()?;
+
+        let time = self.backfill.at.max_event_time(self.source)? + wait;
+        (time <= clock::wall() + PrematureLookups::WAIT_MAX).then_some(time)
+    }
+
+    async fn await_time(&self, time: Timestamp) {
+        while clock::wall() <= time {
+            self.show(&format!("events that are dated ahead, until {time}"));
+            clock::next_tick(CHECK_INTERVAL).await;
+        }
     }
 
     /// How far the history must reach: to the beginning of the backfill for this source and its parent, and to the
@@ -253,20 +289,22 @@ impl RunningFill<'_> {
         }
     }
 
-    /// Computes and stores the lookups on a background thread, while publishing the progress.
-    async fn compute(&self) -> Result<(), ClassifiedError> {
-        let stop = CancelOnDrop::default();
-        let progress = Arc::new(TrainingProgress { is_cancelled: stop.flag(), ..TrainingProgress::default() });
-        let reader = HistoryReader::under(
+    fn history_reader(&self) -> HistoryReader {
+        HistoryReader::under(
             Arc::new(self.backfill.target.clone()),
             Arc::clone(&self.services.objects),
             self.services.runtime.clone(),
             // Whether gaps in the history are tolerated. Where events are missing, the recorded value stays and is
             // flagged.
             self.backfill.request.fill.allow_gap || self.backfill.is_repair(),
-        );
+        )
+    }
 
-        let fills = reader.fills(self.name);
+    /// Computes the lookups and stores their blocks on a background thread, while showing the progress.
+    async fn compute(&self, loaded_until: Timestamp) -> Result<FillOutcome, ClassifiedError> {
+        let stop = CancelOnDrop::default();
+        let progress = Arc::new(TrainingProgress { is_cancelled: stop.flag(), ..TrainingProgress::default() });
+        let reader = self.history_reader();
         let history = self.services.plans.history();
         let backfill = Arc::clone(self.backfill);
         let source = self.source;
@@ -275,25 +313,18 @@ impl RunningFill<'_> {
         let mut work = std::pin::pin!(background::run(move || {
             // An eighth of the memory limit, up to 4 GiB.
             let memory = memory::share(8, 4 << 30);
-            let job =
-                FillJob { history: &history, backfill: &backfill, source, reader, registry, memory, threads: cores() };
-            let fill_index = job.run(&job_progress).map_err(PastError::of)?;
-            // An *addition* is a backfill that only adds imported rows to the served views. An addition cannot update
-            // the events that those views already contain, so it fails if the fill has `corrected` any of their
-            // lookups.
-            if backfill.is_addition() && fill_index.corrected > 0 {
-                return Err(ClassifiedError::refused(
-                    "events have arrived whose lookups see the new rows; repeat the import",
-                ));
-            }
-
-            crash::at(CrashPoint::InFill);
-            tracing::info!(source = fills.source, lookups = fill_index.computed, "the fill is complete");
-            // `featuregrid tables` shows the warnings only until the next fill.
-            for warning in &fill_index.warnings {
-                tracing::warn!(source = fills.source, "{warning}");
-            }
-            Ok(fills.publish(backfill.index, &fill_index)?)
+            let threads = cores();
+            let job = FillJob {
+                history: &history,
+                backfill: &backfill,
+                source,
+                reader,
+                registry,
+                memory,
+                threads,
+                loaded_until,
+            };
+            Ok(job.run(&job_progress).map_err(PastError::of)?)
         }));
 
         loop {
@@ -302,6 +333,29 @@ impl RunningFill<'_> {
                 return outcome.map_err(ClassifiedError::internal)?;
             }
         }
+    }
+
+    /// Stores the index, which completes the fill.
+    async fn publish(&self, fill_index: FillIndex) -> Result<(), ClassifiedError> {
+        // An *addition* is a backfill that only adds imported rows to the served views. An addition cannot update the
+        // events that those views already contain, so it fails if the fill has `corrected` any of their lookups.
+        if self.backfill.is_addition() && fill_index.corrected > 0 {
+            return Err(ClassifiedError::refused(
+                "events have arrived whose lookups see the new rows; repeat the import",
+            ));
+        }
+
+        crash::at(CrashPoint::InFill);
+        tracing::info!(source = self.name, lookups = fill_index.computed, "the fill is complete");
+        // `featuregrid tables` shows the warnings only until the next fill.
+        for warning in &fill_index.warnings {
+            tracing::warn!(source = self.name, "{warning}");
+        }
+
+        let fills = self.history_reader().fills(self.name);
+        let entry = self.backfill.index;
+        let stored = background::run(move || fills.publish(entry, &fill_index)).await;
+        Ok(stored.map_err(ClassifiedError::internal)??)
     }
 }
 

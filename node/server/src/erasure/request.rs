@@ -69,11 +69,12 @@ impl ErasureService {
         })
     }
 
-    /// One warning for each source in which updates have changed these join keys, as the primary key of its rows.
+    /// One warning for each source in which updates have changed the keys of rows. Any of these join keys may be part of
+    /// such a key, because a `row_key` can read the same column under another name.
     fn former_key_warnings(&self, plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
         let has_changed_keys = |rows: &&ViewPlan| {
             let log = || self.services.segment_logs.of(rows.source);
-            let has_join_key = rows.keys.iter().any(|(name, _)| join_keys.contains(name));
+            let has_join_key = plan.source_of(rows).has_any_key(join_keys);
             rows.table.is_some()
                 && has_join_key
                 && log().of_last(|head| head.cursor.ledger.topic.key_changes.have_occurred)
@@ -81,7 +82,7 @@ impl ErasureService {
         let warning = |rows: &ViewPlan| {
             let source = plan.source_of(rows);
             format!(
-                "{} `{}` has rows whose key has changed, and their earlier versions belong to the old key; if an erased row had another key before, erase that key too",
+                "{} `{}` has rows whose key has changed, and their earlier versions belong to the old key; if an erased key is the primary key of such a row, and had another value before, erase that key too",
                 source.noun(),
                 source.name
             )

@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode};
+use featuregrid_base::clock;
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_protocol::diagnostics::quotation::{QuotationPolicy, QuotingMessage};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -26,6 +27,8 @@ use crate::services::{LiveMember, REPLY_TIMEOUT};
 
 /// After this time all nodes are asked again, because the loader may have moved.
 const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
+/// How long a warning names a record with an implausible timestamp.
+const REDATING_SHOWN: Span = Span::seconds(86_400);
 
 impl NodeTables {
     /// The name and the reply of each live node, as they arrive.
@@ -100,7 +103,7 @@ impl NodeTables {
                 loader: loader.map(|(node, _)| node.clone()).unwrap_or_default(),
                 lag_micros: self.lag(&source.name).or(loader.map(|(_, status)| status.lag)).unwrap_or_default().0,
                 log_end: last.end,
-                warnings: [warnings(source, &last.cursor), unplaced.view_warnings(table.source)].concat(),
+                warnings: [warnings(&plan, source, &last.cursor), unplaced.view_warnings(table.source)].concat(),
                 arrival_delay_micros: last.cursor.arrival_delay.map(|delay| delay.0),
                 last_load: last.cursor.ledger.report.map(last_load),
                 stale_rows: last.cursor.ledger.stale_rows,
@@ -292,7 +295,7 @@ fn last_load(LoadReport { time, loaded, changed, deleted, rejected, incomplete }
     v1::TableLoad { time_micros: time.0, loaded, changed, deleted, rejected, incomplete }
 }
 
-fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
+fn warnings(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
     let lost = retention_warning(source, cursor);
 
     // The rows of a dated table have timestamps, and are assumed to arrive within `delay` of them.
@@ -304,7 +307,20 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
 
     let ledger = &cursor.ledger;
     let of_ledger = ledger.warnings.iter().cloned().chain(ledger.erasure_warning());
-    of_ledger.chain(ledger.topic.warnings(&source.name)).chain(lost).chain(late).collect()
+    // The warning of a load with rejected rows lasts only until the next load.
+    let has_just_rejected = ledger.report.is_some_and(|report| report.rejected > 0);
+    let rejected = ledger.topic.rejected_keys.warning().filter(|_| !has_just_rejected);
+    let others = [rejected, lost, late, redating_warning(plan, source, cursor)];
+    of_ledger.chain(ledger.topic.warnings(&source.name)).chain(others.into_iter().flatten()).collect()
+}
+
+/// Only lookups depend on the exact time of a version.
+fn redating_warning(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Option<String> {
+    let time = cursor.ledger.topic.last_redated.filter(|time| clock::wall() - *time < REDATING_SHOWN)?;
+    let mut views = plan.views.iter().filter(|view| plan.source_of(view).name == source.name);
+    views.any(|view| plan.derivations().is_looked_up(&view.name)).then(|| format!(
+        "a record of {time} counts from its arrival, because its timestamp was ahead or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
+    ))
 }
 
 fn retention_warning(source: &SourcePlan, cursor: &LoaderCursor) -> Option<String> {

@@ -37,6 +37,14 @@ pub struct FillJob<'a> {
     /// See [`TrainingOptions::memory`].
     pub memory: usize,
     pub threads: usize,
+    /// The history has all rows that looked-up topics had at this time.
+    pub loaded_until: Timestamp,
+}
+
+pub struct FillOutcome {
+    pub index: FillIndex,
+    /// Set if a repetition from this time on would make lookups exact that are dated ahead.
+    pub repeat_at: Option<Timestamp>,
 }
 
 impl FillJob<'_> {
@@ -45,8 +53,8 @@ impl FillJob<'_> {
     ///
     /// # Errors
     /// An object is damaged or gone, the store does not answer, or the disk is full.
-    pub fn run(self, progress: &TrainingProgress) -> anyhow::Result<FillIndex> {
-        let Self { history, backfill, source, reader, registry, memory, threads } = self;
+    pub fn run(self, progress: &TrainingProgress) -> anyhow::Result<FillOutcome> {
+        let Self { history, backfill, source, reader, registry, memory, threads, loaded_until } = self;
         let served = &history.latest().plan;
         let target = &backfill.target.sources[source];
         let request = &backfill.request;
@@ -82,8 +90,8 @@ impl FillJob<'_> {
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
 
         // Select the event files to read: those after `previous_ends`, and those in the times that this backfill
-        // changes. `has_inherited` means that the previous fill read some values from a view that was itself
-        // approximate. Such values may lie anywhere, so all times are read then.
+        // changes. `has_inherited` means that the previous fill has left values that need a repair. Such values may
+        // lie anywhere, so all times are read then.
         let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };
         let groups = events::list_unfilled(plan, reader, local_id, times.as_ref(), &previous_ends)?;
 
@@ -92,10 +100,15 @@ impl FillJob<'_> {
         let options =
             &TrainingOptions { known: TrainingMode::AsHappened, order: None, memory, threads, registry, notation };
         let mut prepared = PreparedLookups::default();
-        LookupPass::new(LookupSources { plan, inputs, options, progress }, local_id, filled_lookups, Some(fill))?
-            .run(&groups, &mut prepared)?;
+        let sources = LookupSources { plan, inputs, options, progress };
+        let mut pass = LookupPass::new(sources, local_id, filled_lookups, Some(fill))?;
+        pass.evaluator.set_loaded_until(loaded_until);
+        pass.run(&groups, &mut prepared)?;
+
         let index = prepared.sources.remove(&local_id).map(|filled| filled.index).unwrap_or_default();
-        Ok(FillIndex { warnings: prepared.warnings.into_keys().collect(), ..index })
+        let warnings = prepared.warnings.into_keys().chain(prepared.premature.warning(&target.name)).collect();
+        let repeat_at = prepared.premature.repeat_after().map(|wait| loaded_until + wait);
+        Ok(FillOutcome { index: FillIndex { warnings, ..index }, repeat_at })
     }
 }
 

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use featuregrid_actors::derived::{EventLookups, LookupEvaluator, LostHits};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator, LostHits, PrematureLookups};
 use featuregrid_archive::FilledLookups;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::derived::{LookupValue, RecordLookups};
@@ -46,7 +46,7 @@ pub(crate) struct LookupPass<'a> {
     /// Returns the offset at which to start numbering a partition whose records have no offsets.
     pub(crate) first_offset: &'a dyn Fn(PartitionId) -> Offset,
     source: &'a SourcePlan,
-    evaluator: LookupEvaluator,
+    pub(super) evaluator: LookupEvaluator,
     /// What a fill must recompute. `None` for a training set, which reads the parent's records and computes all values.
     fill: Option<&'a FillPlan>,
     /// The values of the previous fill.
@@ -134,12 +134,15 @@ impl<'a> LookupPass<'a> {
         let is_repair = self.fill.is_some_and(|fill| fill.times().is_none());
         let subject = format!("source `{}`", self.source.name);
         let mut lost_hits = LostHits::new(self.sources.plan, self.id);
+        let mut premature = PrematureLookups::default();
         self.run_with(groups, prepared, &mut |evaluator, events| {
             answers.complete(evaluator, events)?;
             lost_hits.add(events);
+            premature.add(events);
             Ok(())
         })?;
 
+        prepared.premature = premature;
         for warning in lost_hits.warnings() {
             prepared.warnings.insert(warning, subject.clone());
         }
@@ -258,7 +261,7 @@ impl<'a> LookupPass<'a> {
                 self.filled.set(self.source, partition, offset, Vec::new())?;
                 continue;
             }
-            // A newly computed value is only approximate if it has inherited that from the view that it was read from.
+            // A newly computed value needs a repair only if it was premature, or if the view that it was read from does.
             if lookups.0.iter().flatten().any(LookupValue::needs_repair) {
                 self.filled.index.has_inherited = true;
             }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedField, InputReport, RecordDecoder};
+use featuregrid_actors::derived::PrematureLookups;
 use featuregrid_actors::training::{ClockAdvance, DraftBatch, HistoryFacts, RowBuckets, TrainingHistory};
 use featuregrid_archive::FilledLookups;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
@@ -54,6 +55,8 @@ pub(crate) struct PreparedLookups {
     pub(crate) facts: HistoryFacts,
     /// Maps each warning to the place that it applies to.
     pub(crate) warnings: BTreeMap<String, String>,
+    /// Only a fill has any.
+    pub(crate) premature: PrematureLookups,
 }
 
 impl PreparedLookups {

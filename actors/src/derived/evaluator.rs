@@ -63,7 +63,7 @@ pub struct LookupEvaluator {
     readable: Arc<Plan>,
     /// True in the live loader. False in a fill, which cannot read present values.
     is_live: bool,
-    /// In a cluster's fill, the time up to which the rows of topics were loaded.
+    /// For past events, the time up to which the event history has the rows of topics.
     loaded_until: Option<Timestamp>,
     lookups: Vec<CompiledLookup>,
     /// The indexes of the parent source's fields that keys and request values use.

@@ -47,18 +47,14 @@ pub(super) struct TopicCursor {
 }
 
 impl TopicCursor {
-    /// Whether a gap in the offsets after this cursor must be blamed on compaction, and not on transaction markers.
-    fn suspects_gaps(&self, is_compacted: bool, now: Timestamp) -> bool {
+    /// Whether a gap in the offsets after this cursor may be due to compaction, and not only to transaction markers.
+    fn suspects_gaps(&self, is_compacted: bool, compaction_lag: Span, now: Timestamp) -> bool {
         let ends_with_marker = |(partition, last): (&u32, &RecordFingerprint)| {
             self.next.get(partition).is_some_and(|next| last.offset + 1 < *next)
         };
-        let absence = now - self.at_end;
-        if self.last.iter().any(ends_with_marker) {
-            is_compacted && absence > ABSENCE_ALLOWED
-        } else {
-            // The topic's present settings do not matter, because they may have changed during the absence.
-            absence > BEFORE_COMPACTION
-        }
+        // Without transactions, only compaction leaves gaps, even if it was turned on and off during the absence.
+        let lacks_transactions = !self.last.is_empty() && !self.last.iter().any(ends_with_marker);
+        (is_compacted || lacks_transactions) && now - self.at_end > BEFORE_COMPACTION.max(compaction_lag)
     }
 }
 
@@ -167,7 +163,7 @@ impl TableLoader {
     fn follow(
         &mut self,
         ports: &impl LoaderPorts,
-        TopicState { id, ends, tombstone_retention, .. }: &TopicState,
+        TopicState { id, ends, tombstone_retention, compaction_lag, .. }: &TopicState,
         from: &TopicCursor,
         now: Timestamp,
     ) -> Result<(), LoadError> {
@@ -179,7 +175,8 @@ impl TableLoader {
         let mut decoder = None;
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
-        let may_be_compacted = from.suspects_gaps(tombstone_retention.is_some(), now);
+        let is_compacted = tombstone_retention.is_some() || self.head.cursor.ledger.topic.is_compacted;
+        let may_be_compacted = from.suspects_gaps(is_compacted, *compaction_lag, now);
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -245,6 +242,7 @@ impl TableLoader {
         }
 
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
+        writer.cursor.ledger.topic.is_compacted = has_topic_ledger && tombstone_retention.is_some();
         let mut report = LoadReport { time: now, ..writer.count_followed()? };
         report.loaded = report.changed + report.deleted;
         if report.loaded + report.rejected > 0 {
@@ -295,14 +293,21 @@ pub(super) fn warnings(report: &LoadReport) -> Vec<String> {
 mod tests {
     use super::*;
 
+    fn suspects(next: u64, is_compacted: bool, lag: i64) -> [bool; 3] {
+        let last = [(0, RecordFingerprint { offset: 7, leader_epoch: 0, checksum: 0 })].into();
+        let cursor = TopicCursor { next: [(0, next)].into(), last, at_end: Timestamp(0) };
+        let after = |absence| Timestamp(0) + Span::seconds(absence);
+        [1, 30, 90].map(|absence| cursor.suspects_gaps(is_compacted, Span::seconds(lag), after(absence)))
+    }
+
     #[test]
-    fn gaps_of_a_transactional_topic_are_suspect_only_after_a_long_absence_with_compaction() {
-        let suspects = |next, is_compacted| {
-            let last = [(0, RecordFingerprint { offset: 7, leader_epoch: 0, checksum: 0 })].into();
-            let cursor = TopicCursor { next: [(0, next)].into(), last, at_end: Timestamp(0) };
-            [1, 30, 90].map(|absence| cursor.suspects_gaps(is_compacted, Timestamp(0) + Span::seconds(absence)))
-        };
-        assert_eq!([suspects(8, false), suspects(8, true)], [[false, true, true]; 2]);
-        assert_eq!([suspects(9, false), suspects(9, true)], [[false; 3], [false, false, true]]);
+    fn gaps_after_a_transaction_marker_are_suspect_only_with_compaction() {
+        assert_eq!([suspects(8, false, 0), suspects(8, true, 0), suspects(9, true, 0)], [[false, true, true]; 3]);
+        assert_eq!(suspects(9, false, 0), [false; 3]);
+    }
+
+    #[test]
+    fn gaps_within_the_compaction_lag_are_not_suspect() {
+        assert_eq!(suspects(9, true, 60), [false, false, true]);
     }
 }

@@ -33,11 +33,12 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
     if ledger.id.is_some_and(|known| known != topic.id) {
         ledger.read.clear();
         ledger.has_grown = false;
+        ledger.is_compacted = false;
         ledger.key_changes = KeyChanges::default();
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }
     ledger.id = Some(topic.id);
-    ledger.key_changes.is_compacted |= topic.tombstone_retention.is_some();
+    ledger.is_compacted |= topic.tombstone_retention.is_some();
 
     let has_read_records = ledger.read.values().any(|next| *next > 0);
     ledger.has_grown |= has_read_records && topic.ends.len() > ledger.read.len();
@@ -92,7 +93,7 @@ mod tests {
 
     fn topic(id: u8, ends: &[u64]) -> TopicState {
         let ends = (0..).zip(ends.iter().copied()).collect();
-        TopicState { id: TopicId([id; 16]), ends, tombstone_retention: None, has_retention: false }
+        TopicState { id: TopicId([id; 16]), ends, ..TopicState::default() }
     }
 
     /// The ledger of a loader that has read `before` to its end, and finds `now`.

@@ -28,7 +28,7 @@ pub use self::fill::{FillJob, FillOutcome};
 use self::pass::LookupPass;
 use self::temporary::TemporaryBlocks;
 use crate::TrainingOptions;
-use crate::events::{EventInput, FileGroup, PreparedLookups, histories};
+use crate::events::{EventInput, FileGroup, PreparedLookups, histories, replaced_tables};
 use crate::progress::TrainingProgress;
 
 /// The input for the events, and for the tables and views that they look up.
@@ -73,8 +73,24 @@ impl<'a> LookupSources<'a> {
             let mut parent_groups = groups.to_vec();
             parent_groups.retain(|group| group.may_have(plan, inputs, plan.sources.root_source(id)));
             let empty = FilledLookups::new(FillIndex::default(), Arc::new(TemporaryBlocks::default()));
-            run(LookupPass::new(self, id, empty, None)?, &parent_groups, &mut prepared)?;
+            let mut pass = LookupPass::new(self, id, empty, None)?;
+            if let Some(time) = self.rows_complete_until(id)? {
+                pass.evaluator.set_loaded_until(time);
+            }
+            run(pass, &parent_groups, &mut prepared)?;
         }
         Ok(prepared)
+    }
+
+    /// Until when the event history has the rows of all topics that `source` looks up. Files count as complete.
+    fn rows_complete_until(self, source: SourceId) -> anyhow::Result<Option<Timestamp>> {
+        let Self { plan, inputs, .. } = self;
+        let Some(reader) = histories(inputs).next() else { return Ok(None) };
+        let coverage = reader.coverage()?;
+
+        let replaced = replaced_tables(plan, inputs);
+        let stored = plan.derivations().looked_up(source).filter(|view| !replaced.contains(&view.source));
+        let topics = stored.map(|view| plan.source_of(view)).filter(|rows| rows.has_row_topic());
+        Ok(topics.filter_map(|rows| coverage.sources.get(&rows.name)?.complete_until).min())
     }
 }

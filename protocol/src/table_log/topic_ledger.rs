@@ -21,6 +21,8 @@ pub struct TopicLedger {
     pub may_lack_read_rows: bool,
     /// Whether partitions were added after records had been read.
     pub has_grown: bool,
+    /// Whether the topic is compacted, or was when it was last followed.
+    pub is_compacted: bool,
     pub key_changes: KeyChanges,
     /// The absent rows for which the last comparison found only a record that had been read before.
     pub orphans: OrphanedRecords,
@@ -44,8 +46,6 @@ pub struct KeyChanges {
     pub may_cross_partitions: bool,
     /// Whether compaction may have removed such an update before the loader read it.
     pub may_be_lost: bool,
-    /// Whether the topic was ever seen to be compacted.
-    pub is_compacted: bool,
 }
 
 impl KeyChanges {
@@ -55,7 +55,7 @@ impl KeyChanges {
         self.may_cross_partitions |= ends.values().filter(|end| **end > 0).count() > 1;
     }
 
-    fn warning(self) -> Option<&'static str> {
+    fn warning(self, is_compacted: bool) -> Option<&'static str> {
         if self.may_cross_partitions {
             Some(
                 "updates have changed the keys of rows in a topic with several partitions, so their order is uncertain, and rows may be missing or count twice; write a snapshot and all further changes to a new topic with one partition and no compaction, and change `topic`",
@@ -64,7 +64,7 @@ impl KeyChanges {
             Some(
                 "compaction has removed records while the loader was away; if one of them changed the key of a row, that row still counts under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
             )
-        } else if self.have_occurred && self.is_compacted {
+        } else if self.have_occurred && is_compacted {
             Some(
                 "updates have changed the keys of rows without a delete; the old rows are deleted, but the topic is compacted, so a new cluster may find them again; write a snapshot to a new topic without compaction, and change `topic`",
             )
@@ -101,7 +101,7 @@ impl TopicLedger {
                 "partitions were added to the topic, so a deleted row can stay in its old partition, where a new cluster would find it; write a snapshot to a new topic, and change `topic`".to_owned(),
             );
         }
-        warnings.extend(self.key_changes.warning().map(str::to_owned));
+        warnings.extend(self.key_changes.warning(self.is_compacted).map(str::to_owned));
         if skipped > 0 {
             warnings.push(format!(
                 "{skipped} deleted rows stay deleted, although the topic still has an old record of each; {accept} would load them again"

@@ -16,6 +16,11 @@ impl TimePeriods {
         self.0.iter().any(|period| period.contains(time))
     }
 
+    #[must_use]
+    pub fn last(&self) -> Option<TimeRange> {
+        self.0.into_iter().rfind(|period| !period.is_empty())
+    }
+
     /// Adds a period. If the set is full, the two periods that are closest to each other become one.
     pub fn add(&mut self, mut added: TimeRange) {
         let mut periods = Vec::new();

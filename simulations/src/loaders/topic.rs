@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::tables::{TopicOffsets, TopicState};
-use featuregrid_protocol::ids::{Offset, TopicId};
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::table_log::SourcePosition;
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -47,10 +47,10 @@ impl SimTopic {
 
     pub(super) fn state(&self) -> TopicState {
         TopicState {
-            id: TopicId::default(),
             ends: self.ends.clone(),
             tombstone_retention: self.is_compacted.then_some(TOMBSTONE_RETENTION),
             has_retention: !self.is_compacted,
+            ..TopicState::default()
         }
     }
 

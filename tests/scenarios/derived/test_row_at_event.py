@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from confluent_kafka import Producer
 
 from clusters import Cluster, balanced
 from derived_shop import DAY, MINUTE, NO_REPAIR, now, summary, text_of
@@ -178,10 +179,18 @@ def test_payment_that_is_too_far_ahead_to_wait_for_keeps_its_flag(shop):
     shop.prices.produce([price("tea", 1)])
     shop.start(PRICES, PRICED)
     shop.sync("prices")
-    shop.payments.produce([payment(now(), timestamp=now() + 30 * MINUTE)])
+    paid_at = now()
+    shop.payments.produce([payment(paid_at, timestamp=paid_at + 30 * MINUTE)])
     until("the payment is looked up", lambda: shop.found()[0])
     assert shop.repaired() == shop.refilled() == (1, ["inexact_input"])
     assert "1 events are dated ahead" in shop.warnings("enriched")
+
+    # With another `wait`, a training set must compute the lookup itself.
+    file, output = shop.define(PRICES, looking_up("prices", "price", wait="1s")), shop.servers.path("set.jsonl")
+    spine = shop.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": paid_at + 1}])
+    flags = ["--events", shop.store, "--spine", spine, "--features", "found", "--known", "as-happened", "-o", output]
+    featuregrid("training-set", file, *flags, *WAIT)
+    assert json_lines(output.read_text())[0]["flags"] == {"total": ["inexact_input"]}
 
 
 def test_refill_replaces_a_repair_of_the_same_source(shop):
@@ -206,28 +215,54 @@ def test_row_that_does_not_count_from_its_timestamp_gives_a_warning_if_it_is_loo
     assert "counts from its arrival" in shop.warnings("prices")
 
 
-def test_payment_from_a_short_outage_in_which_the_topic_was_compacted_is_flagged(servers):
-    kafka = servers.kafka(MORE_PROPERTIES="log.cleaner.enable=true\nlog.cleaner.backoff.ms=200")
-    shop = PricedPayments(servers, kafka)
-    compacted = {"cleanup.policy": "compact", "segment.ms": "500", "min.cleanable.dirty.ratio": "0"}
-    shop.prices = Topic(kafka, config=compacted)
-    shop.prices.produce([price("tea", 1)])
+def publish(topic, record, in_transaction):
+    if not in_transaction:
+        return topic.produce([record])
+    producer = Producer(topic.client | {"transactional.id": topic.name})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce(topic.name, **record)
+    producer.commit_transaction()
+
+
+def pay_in_an_outage(shop, in_transaction, is_over):
+    """The price is 2 at the payment, and another one before and after it."""
+    publish(shop.prices, price("tea", 1), in_transaction)
     shop.start(PRICES, PRICED)
     shop.sync("prices")
     shop.node.stop()
     stopped = now()
-    shop.prices.produce([price("tea", 2)])
+    publish(shop.prices, price("tea", 2), in_transaction)
     shop.payments.produce([payment(next_millisecond())])
-    shop.prices.produce([price("tea", 3, next_millisecond())])
+    publish(shop.prices, price("tea", 3, next_millisecond()), in_transaction)
+    until("the outage is over", lambda: now() > stopped + 6000 and is_over())
+    shop.node.start().ready()
+
+
+@pytest.mark.parametrize("in_transaction", [False, True], ids=["plain", "transactions"])
+def test_payment_from_a_short_outage_in_which_the_topic_was_compacted_is_flagged(servers, in_transaction):
+    kafka = servers.kafka(MORE_PROPERTIES="log.cleaner.enable=true\nlog.cleaner.backoff.ms=200")
+    shop = PricedPayments(servers, kafka)
+    compacted = {"cleanup.policy": "compact", "segment.ms": "500", "min.cleanable.dirty.ratio": "0"}
+    shop.prices = Topic(kafka, config=compacted)
 
     def has_lost_the_price():
         # The cleaner leaves out the open segment.
         shop.prices.produce([price("cup", 1)])
-        return now() > stopped + 6000 and 1 not in (record.offset() for record in shop.prices.records())
+        return all(json.loads(record.value())["price"] != 2 for record in shop.prices.records())
 
-    until("the second price is removed", has_lost_the_price)
-    shop.node.start().ready()
+    pay_in_an_outage(shop, in_transaction, has_lost_the_price)
     assert shop.repaired()[1] == shop.refilled()[1] == ["inexact_input"]
+    assert "may have missed changes" in shop.warnings("prices")
+
+
+@pytest.mark.parametrize(
+    "config", [{}, {"cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"}], ids=["uncompacted", "lag"]
+)
+def test_transactions_in_an_outage_need_no_flag_if_nothing_can_have_been_compacted(shop, config):
+    shop.prices = Topic(shop.kafka, config=config)
+    pay_in_an_outage(shop, True, lambda: True)
+    assert shop.repaired() == shop.refilled() == (2, [])
 
 
 @pytest.mark.parametrize("table", ["prices", "orders"])

@@ -258,7 +258,7 @@ impl LoaderPorts for TableRig {
     fn topic(&self) -> Result<TopicState, LoadError> {
         let ends = [(0, self.topic.len() as Offset)].into();
         let tombstone_retention = (!self.removed.is_empty()).then(|| Span::seconds(86_400));
-        Ok(TopicState { id: Default::default(), ends, tombstone_retention, has_retention: false })
+        Ok(TopicState { ends, tombstone_retention, ..TopicState::default() })
     }
 
     fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError> {

@@ -14,8 +14,8 @@ use featuregrid_protocol::diagnostics::quotation::{QuotationPolicy, QuotingMessa
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{LostRows, Plan, SourcePlan};
-use featuregrid_protocol::table_log::{LoadReport, LoaderCursor};
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::table_log::{LoadReport, LoaderCursor, TopicLedger};
+use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 use featuregrid_protocol::wire::v1;
 use futures_util::future::ready;
 use futures_util::stream::{FuturesUnordered, SelectAll, Stream, StreamExt as _};
@@ -27,8 +27,8 @@ use crate::services::{LiveMember, REPLY_TIMEOUT};
 
 /// After this time all nodes are asked again, because the loader may have moved.
 const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
-/// How long a warning names a record with an implausible timestamp.
-const REDATING_SHOWN: Span = Span::seconds(86_400);
+/// How long a warning names a doubt about the times of versions.
+const DOUBT_SHOWN: Span = Span::seconds(86_400);
 
 impl NodeTables {
     /// The name and the reply of each live node, as they arrive.
@@ -310,17 +310,35 @@ fn warnings(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Vec<Stri
     // The warning of a load with rejected rows lasts only until the next load.
     let has_just_rejected = ledger.report.is_some_and(|report| report.rejected > 0);
     let rejected = ledger.topic.rejected_keys.warning().filter(|_| !has_just_rejected);
-    let others = [rejected, lost, late, redating_warning(plan, source, cursor)];
-    of_ledger.chain(ledger.topic.warnings(&source.name)).chain(others.into_iter().flatten()).collect()
+    let of_topic = ledger.topic.warnings(&source.name).into_iter().chain(version_warnings(plan, source, &ledger.topic));
+    of_ledger.chain(of_topic).chain(rejected).chain(lost).chain(late).collect()
 }
 
-/// Only lookups depend on the exact time of a version.
-fn redating_warning(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Option<String> {
-    let time = cursor.ledger.topic.last_redated.filter(|time| clock::wall() - *time < REDATING_SHOWN)?;
+/// Recent doubts about the times of versions, which matter only to lookups.
+fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> Vec<String> {
     let mut views = plan.views.iter().filter(|view| plan.source_of(view).name == source.name);
-    views.any(|view| plan.derivations().is_looked_up(&view.name)).then(|| format!(
-        "a record of {time} counts from its arrival, because its timestamp was ahead or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
-    ))
+    if !views.any(|view| plan.derivations().is_looked_up(&view.name)) {
+        return Vec::new();
+    }
+
+    let is_recent = |time: Timestamp| clock::wall() - time < DOUBT_SHOWN;
+    let mut warnings = Vec::new();
+    if let Some(time) = ledger.last_redated.filter(|time| is_recent(*time)) {
+        warnings.push(format!(
+            "a record of {time} counts from its arrival, because its timestamp was ahead or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
+        ));
+    }
+    if let Some(TimeRange { oldest, newest }) = ledger.unfollowed.last().filter(|period| is_recent(period.newest)) {
+        let advice = if ledger.is_compacted {
+            "; to avoid that, set the topic's `min.compaction.lag.ms` above the longest outage, and `delete.retention.ms` above twice that"
+        } else {
+            ""
+        };
+        warnings.push(format!(
+            "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags{advice}"
+        ));
+    }
+    warnings
 }
 
 fn retention_warning(source: &SourcePlan, cursor: &LoaderCursor) -> Option<String> {

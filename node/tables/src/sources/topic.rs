@@ -62,6 +62,7 @@ impl TopicSource {
             id,
             ends,
             tombstone_retention: cleanup.tombstone_retention,
+            compaction_lag: cleanup.compaction_lag,
             has_retention: cleanup.has_retention,
         })
     }
@@ -99,7 +100,8 @@ impl TopicSource {
             // A source with `row_key` can share its records with an event source. The embedded log may have trimmed
             // these records before the sharing began, so always assume that old records can be missing.
             Some(log) => {
-                TopicCleanup { tombstone_retention: log.tombstone_retention().map_err(failed)?, has_retention: true }
+                let tombstone_retention = log.tombstone_retention().map_err(failed)?;
+                TopicCleanup { tombstone_retention, has_retention: true, ..TopicCleanup::default() }
             }
             None => self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default(),
         };

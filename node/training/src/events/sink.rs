@@ -55,7 +55,7 @@ pub(crate) struct PreparedLookups {
     pub(crate) facts: HistoryFacts,
     /// Maps each warning to the place that it applies to.
     pub(crate) warnings: BTreeMap<String, String>,
-    /// Only a fill has any.
+    /// The lookups of the last pass for times that the rows do not reach yet.
     pub(crate) premature: PrematureLookups,
 }
 

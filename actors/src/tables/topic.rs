@@ -54,7 +54,8 @@ impl TopicCursor {
         };
         // Without transactions, only compaction leaves gaps, even if it was turned on and off during the absence.
         let lacks_transactions = !self.last.is_empty() && !self.last.iter().any(ends_with_marker);
-        (is_compacted || lacks_transactions) && now - self.at_end > BEFORE_COMPACTION.max(compaction_lag)
+        let absence = now - self.at_end;
+        absence > BEFORE_COMPACTION && (lacks_transactions || (is_compacted && absence > compaction_lag))
     }
 }
 
@@ -175,8 +176,9 @@ impl TableLoader {
         let mut decoder = None;
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
-        let is_compacted = tombstone_retention.is_some() || self.head.cursor.ledger.topic.is_compacted;
-        let may_be_compacted = from.suspects_gaps(is_compacted, *compaction_lag, now);
+        let known = &self.head.cursor.ledger.topic;
+        let is_compacted = tombstone_retention.is_some() || known.is_compacted;
+        let may_be_compacted = from.suspects_gaps(is_compacted, known.compaction_lag, now);
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -242,7 +244,10 @@ impl TableLoader {
         }
 
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
-        writer.cursor.ledger.topic.is_compacted = has_topic_ledger && tombstone_retention.is_some();
+        if has_topic_ledger {
+            writer.cursor.ledger.topic.is_compacted = tombstone_retention.is_some();
+            writer.cursor.ledger.topic.compaction_lag = *compaction_lag;
+        }
         let mut report = LoadReport { time: now, ..writer.count_followed()? };
         report.loaded = report.changed + report.deleted;
         if report.loaded + report.rejected > 0 {

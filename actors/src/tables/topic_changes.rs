@@ -37,7 +37,9 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
         ledger.key_changes = KeyChanges::default();
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }
-    ledger.id = Some(topic.id);
+    let is_known = ledger.id.replace(topic.id) == Some(topic.id);
+    ledger.compaction_lag =
+        if is_known { ledger.compaction_lag.min(topic.compaction_lag) } else { topic.compaction_lag };
     ledger.is_compacted |= topic.tombstone_retention.is_some();
 
     let has_read_records = ledger.read.values().any(|next| *next > 0);
@@ -126,6 +128,18 @@ mod tests {
         assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Load);
         ledger.key_changes.note(&single.ends);
         assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Skip);
+    }
+
+    #[test]
+    fn compaction_lag_that_was_raised_during_an_absence_does_not_count_yet() {
+        let with_lag = |seconds| TopicState { compaction_lag: Span::seconds(seconds), ..topic(1, &[3]) };
+        for (before, after) in [(10, 60), (60, 10), (10, 10)] {
+            let mut ledger = TopicLedger::default();
+            for seconds in [before, after] {
+                note_topic(&mut ledger, &SourcePosition::Unknown, &with_lag(seconds));
+            }
+            assert_eq!(ledger.compaction_lag, Span::seconds(10));
+        }
     }
 
     #[test]

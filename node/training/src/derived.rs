@@ -16,9 +16,11 @@ mod temporary;
 use std::sync::Arc;
 
 use anyhow::bail;
+use featuregrid_actors::tables::LoaderLag;
 use featuregrid_actors::training::QueryScope;
 use featuregrid_archive::FilledLookups;
 use featuregrid_protocol::derived::FillIndex;
+use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
@@ -91,6 +93,10 @@ impl<'a> LookupSources<'a> {
         let replaced = replaced_tables(plan, inputs);
         let stored = plan.derivations().looked_up(source).filter(|view| !replaced.contains(&view.source));
         let topics = stored.map(|view| plan.source_of(view)).filter(|rows| rows.has_row_topic());
-        Ok(topics.filter_map(|rows| coverage.sources.get(&rows.name)?.complete_until).min())
+        let until = |key: &str| coverage.sources.get(key)?.complete_until;
+        // Below format level 5, only the time of the table log is known.
+        let of_topic =
+            |name: &str| until(&HistoryCoverage::topic_key(name)).or_else(|| Some(until(name)? - LoaderLag::USUAL));
+        Ok(topics.filter_map(|rows| of_topic(&rows.name)).min())
     }
 }

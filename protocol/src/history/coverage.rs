@@ -25,6 +25,13 @@ pub struct SourceCoverage {
 }
 
 impl HistoryCoverage {
+    /// The key of a further entry for a table from a topic, or a source with `row_key`. The source's own entry refers
+    /// to its table log, and this one to its topic, which the loader may not have copied yet.
+    #[must_use]
+    pub fn topic_key(source: &str) -> String {
+        format!("{source}/topic")
+    }
+
     /// Adds what another writer has covered.
     pub fn merge(&mut self, other: &Self) {
         for (name, other_source) in &other.sources {

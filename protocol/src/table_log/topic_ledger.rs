@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RejectedKeys;
 use crate::ids::{Offset, TopicId};
-use crate::time::{TimePeriods, Timestamp};
+use crate::time::{Span, TimePeriods, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicLedger {
@@ -23,6 +23,8 @@ pub struct TopicLedger {
     pub has_grown: bool,
     /// Whether the topic is compacted, or was when it was last followed.
     pub is_compacted: bool,
+    /// The lowest `min.compaction.lag.ms` that was seen since the topic was last followed.
+    pub compaction_lag: Span,
     pub key_changes: KeyChanges,
     /// The absent rows for which the last comparison found only a record that had been read before.
     pub orphans: OrphanedRecords,

@@ -6,10 +6,10 @@ import pytest
 from confluent_kafka import Producer
 
 from clusters import Cluster, balanced
-from derived_shop import DAY, MINUTE, NO_REPAIR, now, summary, text_of
+from derived_shop import DAY, MINUTE, NO_REPAIR, client_of, now, summary, text_of
 from kafka_topics import Topic
 from priced_payments import ORDERS, PRICES, PricedPayments, looking_up, order, payment, price
-from servers import WAIT, Servers, featuregrid, json_lines, until
+from servers import PATIENCE_SECONDS, WAIT, Servers, featuregrid, json_lines, until
 
 PRICED = looking_up("prices", "price", wait="0s")
 
@@ -36,6 +36,18 @@ def evaluated(shop, table):
         file = shop.servers.write_lines(f"{name}.jsonl", map(log_record, getattr(shop, name).records()))
         flags += ["--events", f"{name}={file}"]
     return json_lines(featuregrid("eval", shop.file, *flags, "--features", "found").stdout)[0]["features"]["total"]
+
+
+def trained(shop, paid_at):
+    """The price and its flags in a training set from the store. The cluster lacks a lookup with this `wait`."""
+    with client_of(shop.node) as client:
+        client._write_history(PATIENCE_SECONDS)
+    file, output = shop.define(PRICES, looking_up("prices", "price", wait="1s")), shop.servers.path("set.jsonl")
+    spine = shop.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": paid_at + 1}])
+    flags = ["--events", shop.store, "--spine", spine, "--features", "found", "--known", "as-happened", "-o", output]
+    featuregrid("training-set", file, *flags, *WAIT)
+    [row] = json_lines(output.read_text())
+    return row["features"]["total"], row.get("flags", {}).get("total", [])
 
 
 def next_millisecond():
@@ -184,13 +196,22 @@ def test_payment_that_is_too_far_ahead_to_wait_for_keeps_its_flag(shop):
     until("the payment is looked up", lambda: shop.found()[0])
     assert shop.repaired() == shop.refilled() == (1, ["inexact_input"])
     assert "1 events are dated ahead" in shop.warnings("enriched")
+    assert trained(shop, paid_at) == (1, ["inexact_input"])
 
-    # With another `wait`, a training set must compute the lookup itself.
-    file, output = shop.define(PRICES, looking_up("prices", "price", wait="1s")), shop.servers.path("set.jsonl")
-    spine = shop.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": paid_at + 1}])
-    flags = ["--events", shop.store, "--spine", spine, "--features", "found", "--known", "as-happened", "-o", output]
-    featuregrid("training-set", file, *flags, *WAIT)
-    assert json_lines(output.read_text())[0]["flags"] == {"total": ["inexact_input"]}
+
+@pytest.mark.parametrize("is_loader_stuck", [False, True], ids=["healthy", "stuck"])
+def test_training_set_flags_a_price_only_if_the_loader_may_lack_it(shop, is_loader_stuck):
+    shop.prices.produce([price("tea", 1)])
+    shop.start(PRICES)
+    shop.sync("prices")
+    if is_loader_stuck:
+        shop.prices.delete()
+    paid_at = next_millisecond()
+    shop.payments.produce([payment(paid_at)])
+    if is_loader_stuck:
+        assert trained(shop, paid_at) == (1, ["inexact_input"])
+    else:
+        until("the history has the topic's rows", lambda: trained(shop, paid_at) == (1, []))
 
 
 def test_refill_replaces_a_repair_of_the_same_source(shop):

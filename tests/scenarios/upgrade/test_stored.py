@@ -74,6 +74,10 @@ def test_no_golden_file_has_changed():
 def test_old_definitions_give_the_old_values_and_each_refused_record_a_reason(released, case):
     old, old_rows = evaluate(case, "definitions.yaml", released)
     new, new_rows = evaluate(case, "definitions.yaml")
+    if case.name == "03-keys-with-dots":
+        # The release refused this file. It is now read as the release read it with corrected paths.
+        assert old.returncode == 1 and "is read as a nested path" in new.stderr
+        old, old_rows = evaluate(case, "fixed.yaml", released)
     assert (new.returncode, new_rows) == (old.returncode, old_rows)
     assert new.returncode == 0 or "events.jsonl:" in new.stderr
     assert REASON.findall(new.stderr) == REASON.findall(old.stderr)

@@ -40,6 +40,16 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVec
     HistoryCoverage { sources: sources.collect() }
 }
 
+/// The entries for the topics of tables and changing rows, under their [`HistoryCoverage::topic_key`].
+pub(super) fn measure_topics(plan: &Plan, progress: &IngestProgress, written: &OffsetVector) -> HistoryCoverage {
+    let now = clock::wall();
+    let sources = plan.sources.with_ids().filter_map(|(id, source)| {
+        let complete_until = Some(now - progress.loader_lag(plan, id, written)?);
+        Some((HistoryCoverage::topic_key(&source.name), SourceCoverage { complete_until, ..SourceCoverage::default() }))
+    });
+    HistoryCoverage { sources: sources.collect() }
+}
+
 /// Merges `coverage` into the stored record, so that a node that lags never moves it backwards.
 pub(super) async fn publish(store: &dyn ObjectStore, coverage: &HistoryCoverage) -> Result<(), RecordError> {
     amend(store, &ObjectKey::HistoryCoverage, WRITE_TIMEOUT, |stored: &mut HistoryCoverage| stored.merge(coverage))

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
+use featuregrid_actors::tables::LoaderLag;
 use featuregrid_archive::catalog::starts;
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
@@ -384,6 +385,7 @@ impl WriterThread<'_> {
 
         let written = self.counters.written();
         let plan = plans.latest();
+        let mut topics = coverage::measure_topics(&plan, progress, &written);
         let mut covered = coverage::measure(&plan, progress, written);
         if self.context.is_minimal {
             covered.sources.retain(|name, _| {
@@ -394,15 +396,20 @@ impl WriterThread<'_> {
             }
         }
 
+        let of_logs = covered.sources.values().map(|source| source.complete_until).min().flatten();
+        let of_topics = topics.sources.values().filter_map(|topic| topic.complete_until).min();
+        covered.sources.append(&mut topics.sources);
         if plans.format_level() >= FormatLevel::HISTORY_COVERAGE
             && let Err(error) = self.runtime.block_on(coverage::publish(&**store, &covered))
         {
             tracing::warn!(%error, "cannot record how far the event history is complete");
             return;
         }
-        // The result is `None` if the time of any source is unknown, because `None` is the minimum.
-        *self.counters.complete_until.lock() =
-            covered.sources.values().map(|source| source.complete_until).min().flatten();
+
+        // `complete` waits for healthy loaders, but not for a stuck one. The result is `None` if the time of any log is
+        // unknown.
+        let of_loaders = of_topics.unwrap_or(Timestamp::MAX).max(clock::wall() - LoaderLag::USUAL);
+        *self.counters.complete_until.lock() = of_logs.map(|until| until.min(of_loaders));
     }
 
     fn is_stopped(&self) -> bool {

@@ -238,14 +238,18 @@ impl IngestProgress {
     #[must_use]
     pub fn served_staleness(&self, plan: &Plan, source: SourceId, applied: &OffsetVector) -> Option<Span> {
         let of_log = self.staleness(source, applied)?;
-        if !plan.sources.has_table_log(source) {
+        if !plan.sources.has_table_log(source) || !self.table_lags.read().contains_key(&source) {
             return Some(of_log);
         }
 
-        let lags = self.table_lags.read();
-        let Some(table) = lags.get(&source) else { return Some(of_log) };
-        let lag = table.at(&plan.sources[source], applied.get(PartitionId::of_table(source)))?;
+        let lag = self.loader_lag(plan, source, applied)?;
         Some(if lag > LoaderLag::USUAL { of_log.max(lag) } else { of_log })
+    }
+
+    /// How far the table log of `source`, up to its offset in `applied`, is behind its topic; `None` if unknown.
+    #[must_use]
+    pub fn loader_lag(&self, plan: &Plan, source: SourceId, applied: &OffsetVector) -> Option<Span> {
+        self.table_lags.read().get(&source)?.at(&plan.sources[source], applied.get(PartitionId::of_table(source)))
     }
 
     /// Raises the known end offset of a partition.

@@ -182,7 +182,9 @@ class DerivedShop:
         (exports := servers.path("exports")).mkdir()
         os.environ["FEATUREGRID_CONNECTIONS__EXPORTS__URL"] = f"file://{exports}"
         os.environ["FEATUREGRID_BACKFILL__REPAIR"] = "1s"
-        os.environ["FEATUREGRID_BACKFILL__REPAIRS_PER_DAY"] = "1000000"
+        # The baseline of a benchmark may be a release without this setting.
+        if "--repairs-per-day" in featuregrid("serve", "--help").stdout:
+            os.environ["FEATUREGRID_BACKFILL__REPAIRS_PER_DAY"] = "1000000"
         self.merchants = exports / "merchants.csv"
         self.write_merchants(rows or self.moving_merchants())
 

@@ -78,6 +78,12 @@ def test_unfinished_snapshot_in_a_new_topic_deletes_no_row(shop, kafka):
     assert shop.read("ordered") == (8, [])
 
 
+def confirm_snapshot(shop, table, when):
+    """Only one warning may remain: the lookups from an outage keep their flags."""
+    warnings = shop.sync(table, "--accept", "--complete")["warnings"]
+    assert ["may have missed changes" in it for it in warnings] == ([True] if when == "in an outage" else [])
+
+
 @pytest.mark.parametrize("when", ["before the cluster", "before apply", "in an outage"])
 def test_lost_changes_give_partial_coverage_until_a_snapshot_is_confirmed(shop, when):
     parts = ORDERS, looking_up("ordered", "open")
@@ -102,7 +108,7 @@ def test_lost_changes_give_partial_coverage_until_a_snapshot_is_confirmed(shop, 
     assert shop.read("ordered") == (1, PARTIAL)
 
     shop.orders.produce(map(order, range(10)))
-    assert shop.sync("orders", "--accept", "--complete")["warnings"] == []
+    confirm_snapshot(shop, "orders", when)
     shop.node.kill()
     shop.node.start().ready()
     shop.sync("orders", "--compare")
@@ -136,7 +142,7 @@ def test_table_flags_the_rows_that_lost_records_may_have_changed(shop, when):
     assert shop.repaired()[1] == ["inexact_input"]
 
     shop.prices.produce([price("tea", 2)])
-    assert shop.sync("prices", "--accept", "--complete")["warnings"] == []
+    confirm_snapshot(shop, "prices", when)
     assert [shop.read("prices", f"item={it}") for it in ("tea", "pot")] == [(2, []), (None, [])]
 
 

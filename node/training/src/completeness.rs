@@ -4,9 +4,10 @@
 //! A row states what it may see by a token (the next offset of each partition) or by a time. Both are compared with the
 //! coverage record, in which the cluster notes how far its history is complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use featuregrid_actors::tables::LoaderLag;
 use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
 use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
@@ -141,45 +142,64 @@ impl<'a> CompletenessCheck<'a> {
         Ok(())
     }
 
-    /// Maps each source to the source whose history is read for it, which is usually the source itself.
+    /// The histories that are read for the views of `source`.
     ///
     /// A derived source extends the events of a parent with looked-up values. Unless the cluster has recorded these
-    /// values, the parent's history is read.
-    fn stored_sources(&self) -> anyhow::Result<Vec<SourceId>> {
-        let mut stored: Vec<SourceId> = self.plan.sources.ids().collect();
-        for id in self.plan.derivations().derived_sources() {
-            // If a table is replaced by files, the recorded values may not match its rows, so the lookups are computed
-            // anew.
-            let uses_recorded = self.replaced.is_empty()
-                && self.reader.served_plan()?.is_some_and(|served| is_recorded(self.plan, id, served));
-            if !uses_recorded {
-                stored[id] = self.plan.sources.root_source(id);
-            }
+    /// values, the histories of the parent and of the looked-up sources are read.
+    fn histories_of(&self, source: SourceId) -> anyhow::Result<ReadHistories> {
+        let plan = self.plan;
+        let mut histories = ReadHistories { events: source, looked_up: BTreeSet::new() };
+        if plan.sources.derived(source).is_none() {
+            return Ok(histories);
         }
-        Ok(stored)
+        // If a table is replaced by files, the recorded values may not match its rows, so the lookups are computed anew.
+        if self.replaced.is_empty()
+            && self.reader.served_plan()?.is_some_and(|served| is_recorded(plan, source, served))
+        {
+            return Ok(histories);
+        }
+
+        histories.events = plan.sources.root_source(source);
+        for view in plan.derivations().looked_up(source).filter(|view| !self.replaced.contains(&view.source)) {
+            let ReadHistories { events, looked_up } = self.histories_of(view.source)?;
+            histories.looked_up.insert(events);
+            histories.looked_up.extend(looked_up);
+        }
+        Ok(histories)
     }
 
     /// Counts the rows that lie beyond `self.coverage`.
     fn compare(&self) -> anyhow::Result<IncompleteRows> {
         // Fails if the spine has the join keys of no view.
         self.spine.views(self.plan)?;
-        // Maps each read that a row makes, directly or for a join, to its view.
-        let mut reads = self.spine.reads(self.plan);
-        reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
-        let stored = self.stored_sources()?;
+        // The reads that a row makes, directly or for a join.
+        let mut reads = Vec::new();
+        for (read, view) in self.spine.reads(self.plan) {
+            let source = self.plan.views[view].source;
+            if !self.replaced.contains(&source) {
+                reads.push((read, source, self.histories_of(source)?));
+            }
+        }
+        let ends: Vec<HistoryEnd<'_>> = self.plan.sources.ids().map(|source| self.end_of(source)).collect();
 
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut worst = None;
-            for (read, view) in &reads {
+            let mut note = |history: SourceId, mode: TrainingMode, gap: Gap| {
+                worst = worst.take().max(Some(gap));
+                incomplete.sources.insert(self.plan.sources[history].name.clone(), ends[history].complete_until(mode));
+            };
+            for (read, source, histories) in &reads {
                 let Some((as_of, cutoff)) = row.query(*read) else { continue };
-                let view = &self.plan.views[*view];
-                let source = &self.plan.sources[stored[view.source]].name;
-                let coverage = self.coverage.sources.get(source);
-                let Some(gap) = self.gap_of_read(view.source, coverage, as_of, cutoff) else { continue };
-                let complete_until = coverage.and_then(|coverage| coverage.complete_until);
-                worst = worst.max(Some(gap));
-                incomplete.sources.insert(source.clone(), complete_until);
+                if let Some(gap) = self.gap_of_read(*source, &ends[histories.events], as_of, cutoff) {
+                    note(histories.events, self.mode, gap);
+                }
+                // Lookups are always computed as happened.
+                for &looked_up in &histories.looked_up {
+                    if !ends[looked_up].has_all_before(as_of) {
+                        note(looked_up, TrainingMode::AsHappened, Gap::Time);
+                    }
+                }
             }
 
             match worst {
@@ -194,35 +214,97 @@ impl<'a> CompletenessCheck<'a> {
         Ok(incomplete)
     }
 
-    /// How one read of `source` goes beyond `coverage`, or `None` if the history has all that the read needs.
+    fn end_of(&self, id: SourceId) -> HistoryEnd<'_> {
+        let source = &self.plan.sources[id];
+        HistoryEnd {
+            coverage: self.coverage.sources.get(&source.name),
+            copied_until: self.coverage.copied_until(&source.name).filter(|_| source.has_row_topic()),
+            last_load: self.last_loads.get(&id).copied(),
+        }
+    }
+
+    /// How one read of `source` goes beyond `end`, or `None` if the history has all that the read needs.
     ///
-    /// For a derived source, `coverage` may be that of the parent, which has the same partition numbers and offsets.
+    /// For a derived source, `end` may be that of the parent, which has the same partition numbers and offsets.
     fn gap_of_read(
         &self,
         source: SourceId,
-        coverage: Option<&SourceCoverage>,
+        end: &HistoryEnd<'_>,
         as_of: Timestamp,
         cutoff: &VisibilityCutoff,
     ) -> Option<Gap> {
         if let VisibilityCutoff::Token(token) = cutoff {
-            let covers_token =
-                coverage.is_some_and(|coverage| covers(coverage, source, &self.plan.sources.token_of(source, token)));
+            let covers_token = end
+                .coverage
+                .is_some_and(|coverage| covers(coverage, source, &self.plan.sources.token_of(source, token)));
             if !covers_token {
                 return Some(Gap::Token);
             }
         }
 
-        let needed_until = match (self.mode, cutoff) {
-            // The read needs all events that had happened before `as_of`. A table may have loaded such rows later.
-            (TrainingMode::AsHappened, _) => self.last_loads.get(&source).map_or(as_of, |loaded| as_of.max(*loaded)),
+        let is_covered = match (self.mode, cutoff) {
+            (TrainingMode::AsHappened, _) => end.has_all_before(as_of),
             // The read needs the events that had arrived by the time `at`.
-            (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => *at,
+            (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => end.complete_until(self.mode) >= Some(*at),
             // The read needs only the records of its token.
-            (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => return None,
+            (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => true,
         };
-        let complete_until = coverage.and_then(|coverage| coverage.complete_until);
-        complete_until.is_none_or(|until| until < needed_until).then_some(Gap::Time)
+        (!is_covered).then_some(Gap::Time)
     }
+}
+
+/// The sources whose histories are read for a view.
+struct ReadHistories {
+    events: SourceId,
+    /// The inputs of the lookups that are computed.
+    looked_up: BTreeSet<SourceId>,
+}
+
+/// What is known about the end of one source's history.
+struct HistoryEnd<'a> {
+    coverage: Option<&'a SourceCoverage>,
+    /// See [`HistoryCoverage::copied_until`].
+    copied_until: Option<Timestamp>,
+    /// When a dated table last loaded files.
+    last_load: Option<Timestamp>,
+}
+
+impl HistoryEnd<'_> {
+    fn complete_until(&self, mode: TrainingMode) -> Option<Timestamp> {
+        let of_log = self.coverage?.complete_until?;
+        match (mode, self.copied_until) {
+            // A row has happened when it was published, but was known only when the loader had copied it.
+            (TrainingMode::AsHappened, Some(of_topic)) => Some(of_log.min(of_topic)),
+            _ => Some(of_log),
+        }
+    }
+
+    /// Whether the history has all that had happened before `as_of`. A table may have loaded such rows later.
+    fn has_all_before(&self, as_of: Timestamp) -> bool {
+        let needed_until = self.last_load.map_or(as_of, |loaded| as_of.max(loaded));
+        self.complete_until(TrainingMode::AsHappened) >= Some(needed_until)
+    }
+}
+
+/// For each looked-up source whose rows come from a topic, until when its history has all records of that topic.
+pub(crate) fn copied_topics(
+    plan: &Plan,
+    reader: &HistoryReader,
+    replaced: &[SourceId],
+) -> anyhow::Result<BTreeMap<SourceId, Timestamp>> {
+    let looked_up = plan.sources.ids().flat_map(|source| plan.derivations().looked_up(source));
+    let mut topics: BTreeSet<SourceId> = looked_up.map(|view| view.source).collect();
+    topics.retain(|source| plan.sources[*source].has_row_topic() && !replaced.contains(source));
+    if topics.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let coverage = reader.coverage()?;
+    let copied_until = |name: &str| {
+        // Below format level 5, only the time of the table log is known.
+        coverage.copied_until(name).or_else(|| Some(coverage.sources.get(name)?.complete_until? - LoaderLag::USUAL))
+    };
+    Ok(topics.into_iter().filter_map(|source| Some((source, copied_until(&plan.sources[source].name)?))).collect())
 }
 
 /// Which part of a row lies beyond the history, in order of severity.

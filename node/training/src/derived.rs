@@ -16,11 +16,9 @@ mod temporary;
 use std::sync::Arc;
 
 use anyhow::bail;
-use featuregrid_actors::tables::LoaderLag;
 use featuregrid_actors::training::QueryScope;
 use featuregrid_archive::FilledLookups;
 use featuregrid_protocol::derived::FillIndex;
-use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
@@ -30,7 +28,7 @@ pub use self::fill::{FillJob, FillOutcome};
 use self::pass::LookupPass;
 use self::temporary::TemporaryBlocks;
 use crate::TrainingOptions;
-use crate::events::{EventInput, FileGroup, PreparedLookups, histories, replaced_tables};
+use crate::events::{EventInput, FileGroup, PreparedLookups, histories};
 use crate::progress::TrainingProgress;
 
 /// The input for the events, and for the tables and views that they look up.
@@ -76,27 +74,12 @@ impl<'a> LookupSources<'a> {
             parent_groups.retain(|group| group.may_have(plan, inputs, plan.sources.root_source(id)));
             let empty = FilledLookups::new(FillIndex::default(), Arc::new(TemporaryBlocks::default()));
             let mut pass = LookupPass::new(self, id, empty, None)?;
-            if let Some(time) = self.rows_complete_until(id)? {
+            let looked_up = plan.derivations().looked_up(id);
+            if let Some(time) = looked_up.filter_map(|view| plan.source_of(view).past.copied_until).min() {
                 pass.evaluator.set_loaded_until(time);
             }
             run(pass, &parent_groups, &mut prepared)?;
         }
         Ok(prepared)
-    }
-
-    /// Until when the event history has the rows of all topics that `source` looks up. Files count as complete.
-    fn rows_complete_until(self, source: SourceId) -> anyhow::Result<Option<Timestamp>> {
-        let Self { plan, inputs, .. } = self;
-        let Some(reader) = histories(inputs).next() else { return Ok(None) };
-        let coverage = reader.coverage()?;
-
-        let replaced = replaced_tables(plan, inputs);
-        let stored = plan.derivations().looked_up(source).filter(|view| !replaced.contains(&view.source));
-        let topics = stored.map(|view| plan.source_of(view)).filter(|rows| rows.has_row_topic());
-        let until = |key: &str| coverage.sources.get(key)?.complete_until;
-        // Below format level 5, only the time of the table log is known.
-        let of_topic =
-            |name: &str| until(&HistoryCoverage::topic_key(name)).or_else(|| Some(until(name)? - LoaderLag::USUAL));
-        Ok(topics.filter_map(|rows| of_topic(&rows.name)).min())
     }
 }

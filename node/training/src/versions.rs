@@ -24,7 +24,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::completeness::is_recorded;
+use crate::completeness::{copied_topics, is_recorded};
 use crate::events::{EventInput, histories, replaced_tables};
 use crate::served_imports::ImportPass;
 use crate::spine::Spine;
@@ -129,6 +129,8 @@ fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPast {
     sources: BTreeMap<SourceId, StoredSourcePast>,
+    /// See [`SourcePast::copied_until`].
+    copied_until: BTreeMap<SourceId, Timestamp>,
     /// Which import each source had at each control index.
     imports: BTreeMap<SourceId, ImportStages>,
     /// The last entry of the control log that is active.
@@ -180,6 +182,11 @@ impl StoredPast {
     pub fn read(plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
         let mut past = Self::default();
         for (number, reader) in histories(events).enumerate() {
+            // This comes first, so that all later reads of the store include what it promises.
+            for (source, time) in copied_topics(plan, reader, &replaced_tables(plan, events))? {
+                past.copied_until.entry(source).and_modify(|other| *other = time.min(*other)).or_insert(time);
+            }
+
             let Some(history) = reader.activations()? else { continue };
             past.latest = Some(history.latest().index);
             if !history.latest().plan.erasures.is_empty() {
@@ -278,6 +285,10 @@ impl StoredPast {
                 derived,
                 ..past.clone()
             };
+        }
+
+        for (id, time) in &self.copied_until {
+            plan.sources[*id].past.copied_until = Some(*time);
         }
 
         if !self.sources.is_empty() {

@@ -25,10 +25,19 @@ pub struct SourceCoverage {
 }
 
 impl HistoryCoverage {
-    /// The key of a further entry for a table from a topic, or a source with `row_key`. The source's own entry refers
-    /// to its table log, and this one to its topic, which the loader may not have copied yet.
+    /// Until when the history of a table, or of a source with `row_key`, has all records of its topic. The source's own
+    /// entry refers to its table log, into which the loader may not have copied them yet. Unknown below format level 5.
     #[must_use]
-    pub fn topic_key(source: &str) -> String {
+    pub fn copied_until(&self, source: &str) -> Option<Timestamp> {
+        self.sources.get(&Self::topic_key(source))?.complete_until
+    }
+
+    pub fn set_copied_until(&mut self, source: &str, time: Timestamp) {
+        self.sources.entry(Self::topic_key(source)).or_default().complete_until = Some(time);
+    }
+
+    /// The time of a topic is stored as a further entry, which earlier releases ignore, because no source has its name.
+    fn topic_key(source: &str) -> String {
         format!("{source}/topic")
     }
 

@@ -47,6 +47,8 @@ pub struct SourcePast {
     pub versions_from: Timestamp,
     /// Training sets only: the times for which the history of a table has the versions of its rows.
     pub known_versions: Option<KnownVersions>,
+    /// Training sets only: until when the history of a table has all records of its topic. `None` for files.
+    pub copied_until: Option<Timestamp>,
     /// Training sets only: the end of each partition at the first start. Earlier events likewise count as visible from
     /// their event time.
     pub backlog_ends: BTreeMap<u32, Offset>,
@@ -112,6 +114,7 @@ impl Default for SourcePast {
             unserved_stages: BTreeSet::new(),
             first_load_end: None,
             known_versions: None,
+            copied_until: None,
             versions_from: Timestamp::MIN,
             backlog_ends: BTreeMap::new(),
             derived: DerivedPast::default(),

@@ -14,12 +14,13 @@ import pyarrow.parquet as pq
 import pytest
 
 from basket_history import DEFINITIONS, HOURS, PARTITIONS, STRICT, VIEWS
-from derived_shop import DAY, HOUR, WHOLE, DerivedShop, await_repair, client_of
+from derived_shop import DAY, HOUR, WHOLE, DerivedShop, await_repair, client_of, now, text_of
 from derived_shop import VIEWS as SHOP_VIEWS
 from list_shop import merged
 from list_workload import VIEWS as LIST_VIEWS
 from list_workload import ListWorkload
-from servers import PATIENCE_SECONDS, Servers, run
+from priced_payments import PRICES, PricedPayments, looking_up, payment, price
+from servers import PATIENCE_SECONDS, Servers, run, until
 from spark_cluster import KIND
 from spark_lab import SparkLab, assert_same
 from stored_history import StoredHistory, replies_between_imports
@@ -408,6 +409,39 @@ def test_store_gives_its_recorded_lookups_and_changed_ones_are_computed(lab, ser
     shop.write_merchants(shop.moving_merchants())
     events = [store, {"merchants": lab.frame(merchants_of(shop))}]
     assert_gives(shop, lab.on_spark(WHOLE, events, spine, buckets=2, **KNOWN), shop.expected())
+
+
+def test_lookups_are_flagged_by_the_end_that_the_history_had_before_it_was_listed(lab, servers, monkeypatch):
+    shop = PricedPayments(servers, lab.kafka)
+    shop.store = f"{lab.s3.url}/growing"
+    shop.prices.produce([price("tea", 1)])
+    shop.start(PRICES)
+    shop.sync("prices")
+    shop.write_history()
+    earlier_end = (lab.s3.files / "growing/ends/history").read_bytes()
+
+    paid_at = now() + 1
+    shop.payments.produce([payment(paid_at)])
+    definitions = shop.define(PRICES, looking_up("prices", "price", wait="0s")).read_text()
+    job = (definitions, shop.store, numbered([{"user": "u1", "as_of": text_of(paid_at + 1)}]))
+    options = {"features": ["found"], "known": "as-happened", "incomplete": "allow"}
+
+    def is_exact():
+        shop.write_history()
+        [row] = lab.on_one_machine(*job, **options)[0].to_pylist()
+        return row["total"] == 1 and not row["flags"]
+
+    until("the history has the payment and all prices", is_exact)
+    shop.node.stop()
+
+    def grow_during_the_job(request, body, forward=lab.proxy.forward):
+        status, headers, content = forward(request, body)
+        is_earlier = request.path.split("?")[0].endswith("/ends/history") and "decode" not in lab.steps()
+        return status, headers, earlier_end if is_earlier else content
+
+    monkeypatch.setattr(lab.proxy, "forward", grow_during_the_job)
+    [row] = lab.on_spark(*job, buckets=2, **options)[0].to_pylist()
+    assert "inexact_input" in str(row["flags"])
 
 
 def test_missing_table_and_events_of_the_derived_source_are_refused(lab, servers):

@@ -4,10 +4,10 @@ import json
 
 from confluent_kafka.admin import NewPartitions
 
-from derived_shop import NO_REPAIR, await_repair, listing, now, summary
+from derived_shop import NO_REPAIR, await_repair, client_of, listing, now, summary
 from kafka_topics import Topic
 from list_shop import merged
-from servers import WAIT, until
+from servers import PATIENCE_SECONDS, WAIT, until
 
 PAYMENTS = """project: shop
 entities: { user: { join_keys: [user] }, item: { join_keys: [item] } }
@@ -99,6 +99,10 @@ class PricedPayments:
 
     def sync(self, table, *flags):
         return self.node.json("tables", "sync", table, *flags, *WAIT)[0]["tables"][0]
+
+    def write_history(self):
+        with client_of(self.node) as client:
+            client._write_history(PATIENCE_SECONDS)
 
     def warnings(self, name):
         return " ".join(listing(self.node, name)["warnings"])

@@ -9,6 +9,7 @@ use featuregrid_object_store::record::{RecordError, amend};
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
 
 use crate::state::progress::IngestProgress;
 
@@ -40,14 +41,16 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVec
     HistoryCoverage { sources: sources.collect() }
 }
 
-/// The entries for the topics of tables and changing rows, under their [`HistoryCoverage::topic_key`].
-pub(super) fn measure_topics(plan: &Plan, progress: &IngestProgress, written: &OffsetVector) -> HistoryCoverage {
+/// For each table from a topic and each source with `row_key`, until when the files have all records of the topic.
+pub(super) fn copied_topics<'a>(
+    plan: &'a Plan,
+    progress: &IngestProgress,
+    written: &OffsetVector,
+) -> Vec<(&'a str, Timestamp)> {
     let now = clock::wall();
-    let sources = plan.sources.with_ids().filter_map(|(id, source)| {
-        let complete_until = Some(now - progress.loader_lag(plan, id, written)?);
-        Some((HistoryCoverage::topic_key(&source.name), SourceCoverage { complete_until, ..SourceCoverage::default() }))
-    });
-    HistoryCoverage { sources: sources.collect() }
+    let lags =
+        plan.sources.with_ids().filter_map(|(id, source)| Some((source, progress.loader_lag(plan, id, written)?)));
+    lags.map(|(source, lag)| (source.name.as_str(), now - lag)).collect()
 }
 
 /// Merges `coverage` into the stored record, so that a node that lags never moves it backwards.
@@ -64,7 +67,7 @@ mod tests {
     use featuregrid_object_store::read::try_get;
     use featuregrid_protocol::codec;
     use featuregrid_protocol::ids::PartitionId;
-    use featuregrid_protocol::time::{Span, Timestamp};
+    use featuregrid_protocol::time::Span;
 
     use super::*;
     use crate::history::tests::plan;

@@ -385,7 +385,7 @@ impl WriterThread<'_> {
 
         let written = self.counters.written();
         let plan = plans.latest();
-        let mut topics = coverage::measure_topics(&plan, progress, &written);
+        let topics = coverage::copied_topics(&plan, progress, &written);
         let mut covered = coverage::measure(&plan, progress, written);
         if self.context.is_minimal {
             covered.sources.retain(|name, _| {
@@ -397,8 +397,10 @@ impl WriterThread<'_> {
         }
 
         let of_logs = covered.sources.values().map(|source| source.complete_until).min().flatten();
-        let of_topics = topics.sources.values().filter_map(|topic| topic.complete_until).min();
-        covered.sources.append(&mut topics.sources);
+        let of_topics = topics.iter().map(|(_, time)| *time).min();
+        for (source, time) in topics {
+            covered.set_copied_until(source, time);
+        }
         if plans.format_level() >= FormatLevel::HISTORY_COVERAGE
             && let Err(error) = self.runtime.block_on(coverage::publish(&**store, &covered))
         {

@@ -245,7 +245,7 @@ pub(super) fn derived_notes(derived: &v1::DerivedSummary) -> impl Iterator<Item 
     let v1::DerivedSummary { parent, copied, refused, records_behind, later, rounded, unfilled, filled, .. } = derived;
     let records = format!("{copied} records of `{parent}` copied, {refused} refused, {records_behind} behind");
     let approximate = (derived.needs_repair || later + rounded + unfilled > 0).then(|| {
-        let state = if derived.needs_repair { "a repair is due" } else { "all are repaired" };
+        let state = if derived.needs_repair { "a repair is due" } else { "no repair is due" };
         format!("approximate lookups so far: {later} later, {rounded} rounded, {unfilled} unfilled; {state}")
     });
     let fill = (*filled > 0).then(|| format!("backfill {} has computed {filled} lookups", derived.fill_index));

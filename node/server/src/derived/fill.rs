@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use featuregrid_actors::derived::PrematureLookups;
-use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::tables::TableStaging;
 use featuregrid_archive::{HistoryReader, PastError, StoredFills};
 use featuregrid_base::background::{self, CancelOnDrop};
@@ -28,7 +28,7 @@ use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::{BackfillPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_training::derived::{FillJob, FillOutcome};
 use featuregrid_training::progress::TrainingProgress;
 use thiserror::Error;
@@ -70,7 +70,7 @@ struct RunningFill<'a> {
     source: SourceId,
     name: &'a str,
     /// When this node began the fills. All events before the backfill's control entry had arrived by then.
-    began: MonotonicTime,
+    began: Timestamp,
 }
 
 impl DerivedSources {
@@ -94,7 +94,7 @@ impl DerivedSources {
 
     /// Fills the sources one after the other. An error that is not retried fails the backfill.
     async fn fill_all(&self, served: &Arc<Plan>, backfill: &Arc<BackfillPlan>) {
-        let began = clock::monotonic();
+        let began = clock::wall();
         let derived_sources = backfill.target.derivations().derived_sources();
         for source in derived_sources.into_iter().filter(|source| backfill.fills.contains_key(source)) {
             let name = &backfill.target.sources[source].name;
@@ -133,8 +133,7 @@ impl RunningFill<'_> {
             return Ok(());
         }
 
-        // These two waits usually make the repetition unnecessary. They cannot know the Kafka timestamps of the events.
-        self.await_second_reads().await;
+        // This wait usually makes the repetition unnecessary. It cannot know the Kafka timestamps of the events.
         if let Some(time) = self.time_of_last_read() {
             self.await_time(time).await;
         }
@@ -156,20 +155,29 @@ impl RunningFill<'_> {
         self.compute(loaded_until).await.map_err(FillError::Job)
     }
 
-    /// When the newest event last reads the rows of a topic, unless that is too far ahead to wait for.
+    /// When the last row arrives that a live lookup would still find. After a miss, a lookup with `wait` reads again
+    /// that much later.
     fn time_of_last_read(&self) -> Option<Timestamp> {
         let target = &self.backfill.target;
-        let reads_topic = |view: &str| target.view(view).is_some_and(|view| target.source_of(view).has_row_topic());
-        let lookups = target.sources.derived(self.source)?.lookups.iter();
-        let wait = lookups.filter(|lookup| reads_topic(&lookup.view)).map(|lookup| lookup.wait).max()?;
+        let newest_event = self.backfill.at.max_event_time(self.source);
+        let now = clock::wall();
 
-        let time = self.backfill.at.max_event_time(self.source)? + wait;
-        (time <= clock::wall() + PrematureLookups::WAIT_MAX).then_some(time)
+        // Unless even the newest event is older than a `wait`, that `wait` counts from the arrival of the events.
+        let lookups = &target.sources.derived(self.source)?.lookups;
+        let waits = lookups.iter().map(|lookup| lookup.wait);
+        let pending = waits.filter(|wait| newest_event.is_none_or(|newest| now < newest + *wait));
+        let after_arrival = pending.max().map(|wait| self.began + wait);
+
+        // The rows of a topic are read at the event's time, which may lie ahead.
+        let reads_topic = |view: &str| target.view(view).is_some_and(|view| target.source_of(view).has_row_topic());
+        let topic_wait = lookups.iter().filter(|lookup| reads_topic(&lookup.view)).map(|lookup| lookup.wait).max();
+        let after_event = newest_event.zip(topic_wait).map(|(newest, wait)| newest + wait);
+        after_arrival.max(after_event.filter(|time| *time <= now + PrematureLookups::WAIT_MAX))
     }
 
     async fn await_time(&self, time: Timestamp) {
         while clock::wall() <= time {
-            self.show(&format!("events that are dated ahead, until {time}"));
+            self.show(&format!("their `wait`, or events that are dated ahead, until {time}"));
             clock::next_tick(CHECK_INTERVAL).await;
         }
     }
@@ -190,29 +198,6 @@ impl RunningFill<'_> {
 
     async fn is_stored(&self) -> Result<bool, ClassifiedError> {
         Ok(StoredFills::find(&*self.services.objects, self.name, self.backfill.index).await?.is_some())
-    }
-
-    /// Lets the rows arrive that a live lookup would still find: after a miss, a lookup with `wait` reads again that
-    /// much later.
-    ///
-    /// A `wait` is skipped if even the newest event is older than that. The longest remaining one is counted from
-    /// `began`, by when all events had arrived.
-    async fn await_second_reads(&self) {
-        let target = &self.backfill.target;
-        // If the time of the newest event is unknown, the age is negative, so that every `wait` applies.
-        let age = clock::wall() - self.backfill.at.max_event_time(self.source).unwrap_or(Timestamp::MAX);
-        let waits = target
-            .sources
-            .derived(self.source)
-            .into_iter()
-            .flat_map(|derived| &derived.lookups)
-            .map(|lookup| lookup.wait);
-        let wait = waits.filter(|wait| age < *wait).max().unwrap_or(Span(0));
-
-        self.show("their `wait`");
-        while clock::monotonic() - self.began < wait {
-            clock::next_tick(CHECK_INTERVAL).await;
-        }
     }
 
     /// The offsets up to which the history of a looked-up view is needed. An error describes what is not ready yet.

@@ -238,11 +238,13 @@ impl IngestProgress {
     #[must_use]
     pub fn served_staleness(&self, plan: &Plan, source: SourceId, applied: &OffsetVector) -> Option<Span> {
         let of_log = self.staleness(source, applied)?;
-        if !plan.sources.has_table_log(source) || !self.table_lags.read().contains_key(&source) {
+        if !plan.sources.has_table_log(source) {
             return Some(of_log);
         }
 
-        let lag = self.loader_lag(plan, source, applied)?;
+        let table_lags = self.table_lags.read();
+        let Some(table_lag) = table_lags.get(&source) else { return Some(of_log) };
+        let lag = table_lag.at(&plan.sources[source], applied.get(PartitionId::of_table(source)))?;
         Some(if lag > LoaderLag::USUAL { of_log.max(lag) } else { of_log })
     }
 

@@ -19,6 +19,7 @@ use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
+use super::offset_gaps::{GapCause, LoaderAbsence};
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
@@ -30,8 +31,6 @@ use crate::decode::{RawRecord, RecordHeaders};
 /// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
 /// comparisons.
 const ABSENCE_ALLOWED: Span = Span::seconds(60);
-/// Compaction does not reach the records that a loader reads within this time of being at the end.
-const BEFORE_COMPACTION: Span = Span::seconds(5);
 /// The pause after a refused comparison.
 const RETRY_AFTER: Span = Span::seconds(60);
 
@@ -47,15 +46,12 @@ pub(super) struct TopicCursor {
 }
 
 impl TopicCursor {
-    /// Whether a gap in the offsets after this cursor may be due to compaction, and not only to transaction markers.
-    fn suspects_gaps(&self, is_compacted: bool, compaction_lag: Span, now: Timestamp) -> bool {
+    /// Whether the topic is known to have no transactions, because no partition ends with a marker.
+    fn lacks_transactions(&self) -> bool {
         let ends_with_marker = |(partition, last): (&u32, &RecordFingerprint)| {
             self.next.get(partition).is_some_and(|next| last.offset + 1 < *next)
         };
-        // Without transactions, only compaction leaves gaps, even if it was turned on and off during the absence.
-        let lacks_transactions = !self.last.is_empty() && !self.last.iter().any(ends_with_marker);
-        let absence = now - self.at_end;
-        absence > BEFORE_COMPACTION && (lacks_transactions || (is_compacted && absence > compaction_lag))
+        !self.last.is_empty() && !self.last.iter().any(ends_with_marker)
     }
 }
 
@@ -177,8 +173,12 @@ impl TableLoader {
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
         let known = &self.head.cursor.ledger.topic;
-        let is_compacted = tombstone_retention.is_some() || known.is_compacted;
-        let may_be_compacted = from.suspects_gaps(is_compacted, known.compaction_lag, now);
+        let absence = LoaderAbsence {
+            period: TimeRange { oldest: at_end, newest: now },
+            lacks_transactions: from.lacks_transactions(),
+            is_compacted: tombstone_retention.is_some() || known.is_compacted,
+            compaction_lag: known.compaction_lag,
+        };
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -190,18 +190,14 @@ impl TableLoader {
         let saved_fingerprints = last.clone();
         let mut expected_offsets = next.clone();
         let mut copy_record = |partition: u32, record: &RawRecord<'_>| {
-            if may_be_compacted {
-                let expected = expected_offsets.insert(partition, record.offset + 1);
-                if expected != Some(record.offset) {
+            let expected = expected_offsets.insert(partition, record.offset + 1).unwrap_or(0);
+            if let Some(cause) = absence.cause_of_gap(record.offset.saturating_sub(expected)) {
+                if cause == GapCause::Compaction {
                     writer.note_missed_changes()?;
-                    if has_topic_ledger {
-                        let absence = TimeRange { oldest: at_end, newest: now };
-                        topic_changes::note_compacted_changes(
-                            &mut writer.cursor.ledger.topic,
-                            &plan.sources[source],
-                            absence,
-                        );
-                    }
+                }
+                if has_topic_ledger {
+                    let ledger = &mut writer.cursor.ledger.topic;
+                    topic_changes::note_gap(ledger, &plan.sources[source], cause, absence.period);
                 }
             }
 
@@ -291,28 +287,5 @@ pub(super) fn warnings(report: &LoadReport) -> Vec<String> {
             "the last load has rejected {rejected} of {} rows; `featuregrid dlq ls` shows why",
             loaded + rejected
         )],
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn suspects(next: u64, is_compacted: bool, lag: i64) -> [bool; 3] {
-        let last = [(0, RecordFingerprint { offset: 7, leader_epoch: 0, checksum: 0 })].into();
-        let cursor = TopicCursor { next: [(0, next)].into(), last, at_end: Timestamp(0) };
-        let after = |absence| Timestamp(0) + Span::seconds(absence);
-        [1, 30, 90].map(|absence| cursor.suspects_gaps(is_compacted, Span::seconds(lag), after(absence)))
-    }
-
-    #[test]
-    fn gaps_after_a_transaction_marker_are_suspect_only_with_compaction() {
-        assert_eq!([suspects(8, false, 0), suspects(8, true, 0), suspects(9, true, 0)], [[false, true, true]; 3]);
-        assert_eq!(suspects(9, false, 0), [false; 3]);
-    }
-
-    #[test]
-    fn gaps_within_the_compaction_lag_are_not_suspect() {
-        assert_eq!(suspects(9, true, 60), [false, false, true]);
     }
 }

@@ -5,6 +5,7 @@ use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::table_log::{AwaitedSnapshot, KeyChanges, SourcePosition, TopicLedger};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
+use super::offset_gaps::GapCause;
 use super::ports::{TopicOffsets, TopicState};
 
 /// A snapshot counts as ended if it has brought no missing row for this long.
@@ -48,10 +49,15 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
     ledger.may_lack_read_rows |= !topic.reaches(&ledger.read);
 }
 
-/// Notes that compaction may have removed changes which were made during the loader's `absence`.
-pub(super) fn note_compacted_changes(ledger: &mut TopicLedger, source: &SourcePlan, absence: TimeRange) {
-    ledger.unfollowed.add(absence);
-    ledger.key_changes.may_be_lost |= source.has_implied_deletes();
+/// Notes a gap in the offsets that were written during the loader's `absence`.
+pub(super) fn note_gap(ledger: &mut TopicLedger, source: &SourcePlan, cause: GapCause, absence: TimeRange) {
+    match cause {
+        GapCause::AssumedTransaction => ledger.assumed_complete = Some(absence),
+        GapCause::Compaction => {
+            ledger.unfollowed.add(absence);
+            ledger.key_changes.may_be_lost |= source.has_implied_deletes();
+        }
+    }
 }
 
 pub(super) fn orphan_rule(ledger: &TopicLedger, topic: &TopicState) -> OrphanRule {

@@ -6,10 +6,10 @@ import pytest
 from confluent_kafka import Producer
 
 from clusters import Cluster, balanced
-from derived_shop import DAY, MINUTE, NO_REPAIR, client_of, now, summary, text_of
+from derived_shop import DAY, MINUTE, NO_REPAIR, now, summary, text_of
 from kafka_topics import Topic
 from priced_payments import ORDERS, PRICES, PricedPayments, looking_up, order, payment, price
-from servers import PATIENCE_SECONDS, WAIT, Servers, featuregrid, json_lines, until
+from servers import WAIT, Servers, featuregrid, json_lines, until
 
 PRICED = looking_up("prices", "price", wait="0s")
 
@@ -38,15 +38,20 @@ def evaluated(shop, table):
     return json_lines(featuregrid("eval", shop.file, *flags, "--features", "found").stdout)[0]["features"]["total"]
 
 
-def trained(shop, paid_at):
-    """The price and its flags in a training set from the store. The cluster lacks a lookup with this `wait`."""
-    with client_of(shop.node) as client:
-        client._write_history(PATIENCE_SECONDS)
+def train(shop, view, as_of, *flags, known="as-happened"):
+    """The row and the warnings of a training set from the store. The cluster lacks a lookup with this `wait`."""
+    shop.write_history()
     file, output = shop.define(PRICES, looking_up("prices", "price", wait="1s")), shop.servers.path("set.jsonl")
-    spine = shop.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": paid_at + 1}])
-    flags = ["--events", shop.store, "--spine", spine, "--features", "found", "--known", "as-happened", "-o", output]
-    featuregrid("training-set", file, *flags, *WAIT)
+    spine = shop.servers.write_lines("spine.jsonl", [{"user": "u1", "item": "tea", "as_of": as_of}])
+    inputs = ["--events", shop.store, "--spine", spine, "--features", view, "--known", known]
+    done = featuregrid("training-set", file, *inputs, "-o", output, *flags)
     [row] = json_lines(output.read_text())
+    return row, done.stderr
+
+
+def trained(shop, paid_at, *flags):
+    """The looked-up price and its flags."""
+    row, _ = train(shop, "found", paid_at + 1, *flags)
     return row["features"]["total"], row.get("flags", {}).get("total", [])
 
 
@@ -214,6 +219,23 @@ def test_training_set_flags_a_price_only_if_the_loader_may_lack_it(shop, is_load
         until("the history has the topic's rows", lambda: trained(shop, paid_at) == (1, []))
 
 
+@pytest.mark.parametrize(
+    ("view", "known", "is_warned"),
+    [("prices", "as-happened", True), ("prices", "as-known", False), ("found", "as-known", True)],
+)
+def test_training_set_warns_if_it_needs_rows_that_the_loader_may_lack(shop, view, known, is_warned):
+    shop.prices.produce([price("tea", 1)])
+    shop.payments.produce([payment(now())])
+    shop.start(PRICES)
+    shop.sync("prices")
+    as_of = next_millisecond()
+    until("the history covers the row", lambda: "does not cover" not in train(shop, view, as_of, known=known)[1])
+
+    shop.prices.delete()
+    _, warnings = train(shop, view, next_millisecond(), known=known)
+    assert ("the event history of `prices` does not cover 1 rows" in warnings) == is_warned, warnings
+
+
 def test_refill_replaces_a_repair_of_the_same_source(shop):
     shop.prices.produce([price("tea", 1)])
     node = shop.start(PRICES, PRICED)
@@ -260,17 +282,21 @@ def pay_in_an_outage(shop, in_transaction, is_over):
     shop.node.start().ready()
 
 
+@pytest.mark.parametrize("policy", ["compact", "delete"], ids=["always", "meanwhile"])
 @pytest.mark.parametrize("in_transaction", [False, True], ids=["plain", "transactions"])
-def test_payment_from_a_short_outage_in_which_the_topic_was_compacted_is_flagged(servers, in_transaction):
+def test_payment_from_a_short_outage_in_which_the_topic_was_compacted_is_flagged(servers, in_transaction, policy):
     kafka = servers.kafka(MORE_PROPERTIES="log.cleaner.enable=true\nlog.cleaner.backoff.ms=200")
     shop = PricedPayments(servers, kafka)
-    compacted = {"cleanup.policy": "compact", "segment.ms": "500", "min.cleanable.dirty.ratio": "0"}
-    shop.prices = Topic(kafka, config=compacted)
+    shop.prices = Topic(kafka, config={"cleanup.policy": policy, "segment.ms": "500", "min.cleanable.dirty.ratio": "0"})
 
     def has_lost_the_price():
+        shop.prices.configure("cleanup.policy", "compact")
         # The cleaner leaves out the open segment.
         shop.prices.produce([price("cup", 1)])
-        return all(json.loads(record.value())["price"] != 2 for record in shop.prices.records())
+        if any(json.loads(record.value())["price"] == 2 for record in shop.prices.records()):
+            return False
+        shop.prices.configure("cleanup.policy", policy)
+        return True
 
     pay_in_an_outage(shop, in_transaction, has_lost_the_price)
     assert shop.repaired()[1] == shop.refilled()[1] == ["inexact_input"]
@@ -284,6 +310,8 @@ def test_transactions_in_an_outage_need_no_flag_if_nothing_can_have_been_compact
     shop.prices = Topic(shop.kafka, config=config)
     pay_in_an_outage(shop, True, lambda: True)
     assert shop.repaired() == shop.refilled() == (2, [])
+    # Kafka does not show whether the settings were different in between.
+    assert "took the gaps in the offsets for transaction markers" in shop.warnings("prices")
 
 
 @pytest.mark.parametrize("table", ["prices", "orders"])

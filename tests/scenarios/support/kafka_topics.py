@@ -6,7 +6,7 @@ import time
 import uuid
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from servers import PATIENCE_SECONDS, until
 
@@ -63,6 +63,14 @@ class Topic:
 
     def exists(self):
         return self.name in self.admin().list_topics(timeout=60).topics
+
+    def configure(self, name, value):
+        admin = self.admin()
+        entry = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+        change = ConfigResource("topic", self.name, incremental_configs=[entry])
+        admin.incremental_alter_configs([change])[change].result()
+        topic = ConfigResource("topic", self.name)
+        until("the setting is changed", lambda: admin.describe_configs([topic])[topic].result()[name].value == value)
 
     def delete(self):
         admin = self.admin()

@@ -311,7 +311,22 @@ fn warnings(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Vec<Stri
     let has_just_rejected = ledger.report.is_some_and(|report| report.rejected > 0);
     let rejected = ledger.topic.rejected_keys.warning().filter(|_| !has_just_rejected);
     let of_topic = ledger.topic.warnings(&source.name).into_iter().chain(version_warnings(plan, source, &ledger.topic));
-    of_ledger.chain(of_topic).chain(rejected).chain(lost).chain(late).collect()
+    let assumed = assumption_warning(&ledger.topic);
+    of_ledger.chain(of_topic).chain(assumed).chain(rejected).chain(lost).chain(late).collect()
+}
+
+fn is_recent(time: Timestamp) -> bool {
+    clock::wall() - time < DOUBT_SHOWN
+}
+
+/// Names a recent absence of the loader for which only an operator can know that no change was lost.
+fn assumption_warning(ledger: &TopicLedger) -> Option<String> {
+    let is_flagged = |period: &TimeRange| ledger.unfollowed.contains(period.newest);
+    let TimeRange { oldest, newest } =
+        ledger.assumed_complete.filter(|period| is_recent(period.newest) && !is_flagged(period))?;
+    Some(format!(
+        "the loader was away from {oldest} to {newest}, and took the gaps in the offsets for transaction markers; that is right unless compaction was turned on or `min.compaction.lag.ms` was lowered in between, in which case lookups of that time may have missed changes, and the topic needs a new snapshot"
+    ))
 }
 
 /// Recent doubts about the times of versions, which matter only to lookups.
@@ -321,7 +336,6 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
         return Vec::new();
     }
 
-    let is_recent = |time: Timestamp| clock::wall() - time < DOUBT_SHOWN;
     let mut warnings = Vec::new();
     if let Some(time) = ledger.last_redated.filter(|time| is_recent(*time)) {
         warnings.push(format!(
@@ -332,7 +346,7 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
         let advice = if ledger.is_compacted {
             "; to avoid that, set the topic's `min.compaction.lag.ms` above the longest outage, and `delete.retention.ms` above twice that"
         } else {
-            ""
+            "; if aborted transactions are the cause, set the topic's `min.compaction.lag.ms` above the longest outage"
         };
         warnings.push(format!(
             "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags{advice}"

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::tables::{LoadError, TopicFingerprints, TopicOffsets, TopicState};
+use featuregrid_actors::tables::{BEFORE_COMPACTION, LoadError, TopicFingerprints, TopicOffsets, TopicState};
 use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent};
 use featuregrid_kafka::{KafkaCluster, TopicCleanup, topic_cleanup};
 use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
@@ -27,6 +27,8 @@ pub struct TopicSource {
     kafka: Option<KafkaCluster>,
     /// The cached retention settings of the Kafka topic, and when they were fetched.
     cleanup: Option<(Instant, TopicCleanup)>,
+    /// When the settings were last used.
+    cleanup_used: Instant,
     consumer: Option<Box<dyn LogConsumer>>,
     /// Held during a read, to block compaction of the embedded log.
     reading: Arc<RwLock<()>>,
@@ -41,7 +43,8 @@ impl TopicSource {
     pub fn open(sources: &TableSources, plan: &Plan, table: SourceId) -> Result<Self, LoadError> {
         let (log, source) = sources.open_topic(plan, table).map_err(failed)?;
         let reading = Arc::clone(&sources.reading);
-        Ok(Self { log, source, kafka: sources.kafka.clone(), cleanup: None, consumer: None, reading })
+        let kafka = sources.kafka.clone();
+        Ok(Self { log, source, kafka, cleanup: None, cleanup_used: Instant::now(), consumer: None, reading })
     }
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LoadError> {
@@ -88,7 +91,9 @@ impl TopicSource {
 
     /// How the topic of `partition` loses records. Kafka's settings are fetched if the cached ones have expired.
     fn current_cleanup(&mut self, partition: PartitionId) -> Result<TopicCleanup, LoadError> {
-        if self.cleanup.is_some_and(|(fetched_at, _)| fetched_at.elapsed() >= SETTINGS_AGE_MAX) {
+        // After an absence, the settings decide whether a gap in the offsets is harmless, so they must be current.
+        let was_away = self.cleanup_used.elapsed() > BEFORE_COMPACTION.to_duration();
+        if was_away || self.cleanup.is_some_and(|(fetched_at, _)| fetched_at.elapsed() >= SETTINGS_AGE_MAX) {
             self.cleanup = None;
         }
         if self.cleanup.is_none()
@@ -96,6 +101,8 @@ impl TopicSource {
         {
             self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(partition)).map_err(waiting)?));
         }
+        self.cleanup_used = Instant::now();
+
         let cleanup = match self.log.local() {
             // A source with `row_key` can share its records with an event source. The embedded log may have trimmed
             // these records before the sharing began, so always assume that old records can be missing.

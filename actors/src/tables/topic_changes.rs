@@ -52,7 +52,7 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
 /// Notes a gap in the offsets that were written during the loader's `absence`.
 pub(super) fn note_gap(ledger: &mut TopicLedger, source: &SourcePlan, cause: GapCause, absence: TimeRange) {
     match cause {
-        GapCause::AssumedTransaction => ledger.assumed_complete = Some(absence),
+        GapCause::AssumedTransaction => ledger.assumed_complete.add(absence),
         GapCause::Compaction => {
             ledger.unfollowed.add(absence);
             ledger.key_changes.may_be_lost |= source.has_implied_deletes();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RejectedKeys;
 use crate::ids::{Offset, TopicId};
-use crate::time::{Span, TimePeriods, TimeRange, Timestamp};
+use crate::time::{Span, TimePeriods, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicLedger {
@@ -33,8 +33,8 @@ pub struct TopicLedger {
     pub versions_from: Option<Timestamp>,
     /// Covers the times in which the table was removed from the definitions, or its loader missed changes.
     pub unfollowed: TimePeriods,
-    /// The loader's last absence in which only the topic's settings have ruled out that compaction removed changes.
-    pub assumed_complete: Option<TimeRange>,
+    /// Covers the loader's absences in which only the topic's settings have ruled out that compaction removed changes.
+    pub assumed_complete: TimePeriods,
     /// Set if retention has deleted records before they were read. See [`crate::plan::LostRows::newest`].
     pub newest_lost: Option<Timestamp>,
     pub rejected_keys: RejectedKeys,

@@ -16,6 +16,10 @@ impl TimePeriods {
         self.0.iter().any(|period| period.contains(time))
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = TimeRange> {
+        self.0.into_iter().filter(|period| !period.is_empty())
+    }
+
     #[must_use]
     pub fn last(&self) -> Option<TimeRange> {
         self.0.into_iter().rfind(|period| !period.is_empty())

@@ -311,7 +311,17 @@ def test_transactions_in_an_outage_need_no_flag_if_nothing_can_have_been_compact
     pay_in_an_outage(shop, True, lambda: True)
     assert shop.repaired() == shop.refilled() == (2, [])
     # Kafka does not show whether the settings were different in between.
-    assert "took the gaps in the offsets for transaction markers" in shop.warnings("prices")
+    first, _ = shop.warnings("prices").split(", and took the gaps in the offsets for transaction markers")
+
+    shop.node.stop()
+    stopped = now()
+    for value in (4, 5):
+        publish(shop.prices, price("tea", value), True)
+    until("the second outage is over", lambda: now() > stopped + 6000)
+    shop.node.start().ready()
+    shop.sync("prices")
+    # The two periods may have become one.
+    assert first.split(" to ")[0] in shop.warnings("prices") and first + "," not in shop.warnings("prices")
 
 
 @pytest.mark.parametrize("table", ["prices", "orders"])

@@ -319,13 +319,16 @@ fn is_recent(time: Timestamp) -> bool {
     clock::wall() - time < DOUBT_SHOWN
 }
 
-/// Names a recent absence of the loader for which only an operator can know that no change was lost.
+/// Names the recent absences of the loader for which only an operator can know that no change was lost.
 fn assumption_warning(ledger: &TopicLedger) -> Option<String> {
-    let is_flagged = |period: &TimeRange| ledger.unfollowed.contains(period.newest);
-    let TimeRange { oldest, newest } =
-        ledger.assumed_complete.filter(|period| is_recent(period.newest) && !is_flagged(period))?;
-    Some(format!(
-        "the loader was away from {oldest} to {newest}, and took the gaps in the offsets for transaction markers; that is right unless compaction was turned on or `min.compaction.lag.ms` was lowered in between, in which case lookups of that time may have missed changes, and the topic needs a new snapshot"
+    let is_flagged = |period: TimeRange| {
+        ledger.unfollowed.iter().any(|flagged| flagged.contains(period.oldest) && flagged.contains(period.newest))
+    };
+    let periods = ledger.assumed_complete.iter().filter(|period| is_recent(period.newest) && !is_flagged(*period));
+    let periods: Vec<String> = periods.map(|period| format!("from {} to {}", period.oldest, period.newest)).collect();
+    (!periods.is_empty()).then(|| format!(
+        "the loader was away {}, and took the gaps in the offsets for transaction markers; that is right unless compaction was turned on or `min.compaction.lag.ms` was lowered in between; in that case, lookups of that time may have outdated rows and cannot be corrected, so leave them out of training sets",
+        periods.join(" and ")
     ))
 }
 
@@ -339,7 +342,7 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
     let mut warnings = Vec::new();
     if let Some(time) = ledger.last_redated.filter(|time| is_recent(*time)) {
         warnings.push(format!(
-            "a record of {time} counts from its arrival, because its timestamp was ahead or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
+            "a record of {time} counts from its arrival, because its timestamp was ahead or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; if an open transaction has held it back, commit more often, and otherwise correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
         ));
     }
     if let Some(TimeRange { oldest, newest }) = ledger.unfollowed.last().filter(|period| is_recent(period.newest)) {

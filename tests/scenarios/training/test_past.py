@@ -107,7 +107,8 @@ def test_replayed_event_before_an_import_counts_under_any_order_of_sources(serve
     until("the event counts", lambda: history.served() == 320)
     report = explain(history.node, "v:spend", "user=u1", "--events")
     assert checked(report) == 320 and [it["outcome"] for it in report["events"]] == ["replaced", "counted", "counted"]
-    assert history.train([row()]).values() == [320]
+    # The history has the time of an arrival only to 100 ms.
+    assert history.train([row(-1)]).values() == [320]
 
     more = json.loads(text())
     more["sources"] = {"a": more["sources"]["s"] | {"kafka": {"topic": "a"}}} | more["sources"]

@@ -8,7 +8,7 @@
 //! - `list`: operations that yield a list. `list_values`: operations that reduce one. `tally`: their step budget.
 //! - `text_edits`: substrings, splitting and replacement.
 //! - `shared`: operands, null handling and conditionals. `quotient`: rounded division.
-//! - `condition`: filters. `derived_feature`: derived features.
+//! - `condition`: filters. `undecided`: filters that cannot be evaluated. `derived_feature`: derived features.
 
 mod condition;
 mod derived_feature;
@@ -23,6 +23,7 @@ mod shared;
 mod tally;
 mod text;
 mod text_edits;
+mod undecided;
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use self::derived_feature::DerivedEvaluators;
 pub(crate) use self::derived_feature::{DerivedEvaluator, of_result};
 pub use self::list::CompiledList;
 pub use self::tally::EvaluationTally;
+pub use self::undecided::UndecidedCheck;
 
 use self::condition::CompiledCondition;
 use self::shared::CompiledOperand;

@@ -28,7 +28,9 @@ mod running;
 mod set;
 mod shape;
 mod side_effects;
+mod text_limit;
 mod variables;
+mod version;
 mod warnings;
 mod written;
 

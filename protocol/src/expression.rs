@@ -13,6 +13,7 @@
 
 mod canonical;
 mod check;
+mod failures;
 pub mod functions;
 mod lists;
 mod literal;
@@ -29,9 +30,10 @@ pub use regex::bytes::Regex;
 pub use self::canonical::canonical;
 pub use self::check::read;
 pub(crate) use self::check::{NameResolver, TypeClass, check, check_result};
+pub use self::failures::FailureTest;
 pub use self::lists::{ListFunction, field_name};
 pub(crate) use self::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse, request_name};
-pub use self::patterns::{character_pattern, pattern};
+pub use self::patterns::{PatternUnit, character_pattern, pattern};
 pub use self::result_type::{ListType, ResultType};
 use crate::number::NumericDomain;
 use crate::time::Timestamp;
@@ -230,6 +232,22 @@ pub enum ExpressionFunction {
     /// or does not fit.
     Record,
     List(ListFunction),
+    /// Like [`Self::Matches`], where `.` and classes match characters instead of bytes.
+    MatchesCharacters,
+    /// Like [`Self::Capture`], where `.` and classes match characters instead of bytes.
+    CaptureCharacters,
+    /// The longest beginning of a text that has at most this many bytes.
+    Truncate,
+    /// The flags of a result, which is an [`ExpressionKind::Input`]. See [`Expression::replacing_flags`].
+    Flags,
+}
+
+impl ExpressionFunction {
+    /// What `.` and classes match in the regular expression of this function.
+    #[must_use]
+    pub fn pattern_unit(&self) -> PatternUnit {
+        if matches!(self, Self::Matches | Self::Capture) { PatternUnit::Bytes } else { PatternUnit::Characters }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -331,6 +349,20 @@ impl Expression {
             }
         });
         found
+    }
+
+    /// Replaces each `flags(x)` by what `flags_of` returns for the input number of `x`. Flags are no part of a value, so
+    /// an evaluator must do this first.
+    #[must_use]
+    pub fn replacing_flags(&self, flags_of: &impl Fn(usize) -> Self) -> Self {
+        let ExpressionKind::Call(function, arguments) = &self.kind else { return self.clone() };
+        if let (ExpressionFunction::Flags, [Self { kind: ExpressionKind::Input(input), .. }]) =
+            (function, &arguments[..])
+        {
+            return flags_of(*input);
+        }
+        let arguments = arguments.iter().map(|argument| argument.replacing_flags(flags_of)).collect();
+        Self::call(function.clone(), arguments, self.of)
     }
 
     /// Visits all subexpressions in pre-order.

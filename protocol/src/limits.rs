@@ -78,9 +78,11 @@ pub const TILES_MAX: usize = 4096;
 /// Worst-case size of an entity in one view, computed from the plan. A page is copied when it outgrows its slot, and
 /// the hot keys of all views must fit in memory together.
 pub const ENTITY_BYTES_MAX: u64 = 32 << 20;
-/// Longest stored text value; it is copied into every tile that counts it. A longer text is a bad value, and results
-/// get the flag `inexact_input`.
+/// Longest stored text value, unless `max_text_bytes` is set; it is copied into every tile that counts it. A longer text
+/// is a bad value, and results get the flag `inexact_input`.
 pub const TEXT_BYTES_MAX: usize = 128;
+/// The highest `max_text_bytes`. A restore takes a text that is longer than a packed record for damage.
+pub const TEXT_BYTES_DECLARED_MAX: usize = 2048;
 /// Items of one list. The list of an aggregate is stored in every tile.
 pub const LIST_ITEMS_MAX: u16 = 1024;
 /// Items of one list below format level 4.

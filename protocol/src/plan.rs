@@ -39,6 +39,7 @@ mod metadata;
 mod missing;
 mod operator;
 mod past;
+mod push;
 mod requested;
 mod row_key;
 mod row_share;
@@ -50,6 +51,7 @@ mod source_kind;
 mod source_list;
 mod table;
 mod undated;
+mod undecided;
 
 use std::sync::Arc;
 
@@ -77,6 +79,7 @@ pub use operator::{
     VarianceKind,
 };
 pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, KnownVersions, PlanImports, SourcePast};
+pub use push::{PushPlan, PushReturns};
 pub use requested::{QualifiedName, ReadCatalog, UnknownName};
 pub use row_key::RowKeyPlan;
 pub use row_share::RowShare;
@@ -270,6 +273,9 @@ pub struct SourcePlan {
     pub past: SourcePast,
     #[serde(skip)]
     pub kind: SourceKind,
+    /// Only an event source has other values than the default.
+    #[serde(skip)]
+    pub push: PushPlan,
 }
 
 /// The reference time against which lateness is measured.

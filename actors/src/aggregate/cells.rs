@@ -59,9 +59,11 @@ pub(crate) enum BadRows {
     Impossible,
     /// The rows whose input value is invalid. They are not included in `n`.
     Invalid,
-    /// The changing rows that may fail a filter, because Debezium has left out one of its inputs. The measure has no
-    /// value, and `n` includes these rows, so that column 0 still counts all rows of a page.
+    /// The rows that may fail a filter, because it cannot be evaluated or Debezium has left out one of its inputs. The
+    /// measure has no value, and `n` includes these rows, so that column 0 still counts all rows of a page.
     Uncertain,
+    /// Like `Uncertain`, but `n` does not include the rows. A feature of events with a filter of its own has this.
+    Undecided,
 }
 
 /// The statistics that a column tracks for its measure.
@@ -72,10 +74,17 @@ pub(crate) struct CellSpec {
 }
 
 impl CellSpec {
+    /// The number of rows of `cell` that are not bad.
+    pub(crate) fn valid_rows(self, cell: &MeasureAccumulator) -> u64 {
+        if self.bad == BadRows::Uncertain { cell.n.saturating_sub(cell.bad) } else { cell.n }
+    }
+
     /// Whether a tile with this many rows can have the counts of `cell`.
     pub(crate) fn fits_rows(self, cell: &MeasureAccumulator, rows: u64) -> bool {
         match self.bad {
-            BadRows::Impossible | BadRows::Invalid => cell.n.checked_add(cell.bad).is_some_and(|all| all <= rows),
+            BadRows::Impossible | BadRows::Invalid | BadRows::Undecided => {
+                cell.n.checked_add(cell.bad).is_some_and(|all| all <= rows)
+            }
             BadRows::Uncertain => cell.bad <= cell.n && cell.n <= rows,
         }
     }

@@ -6,7 +6,8 @@
 //! A record matches a view if the view's `where` holds. The view rejects it if a filter field has the wrong type, or if
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad. A value that Debezium has left
-//! out marks the measures that depend on it in the same way, even if a filter reads it.
+//! out marks the measures that depend on it in the same way, even if a filter reads it. So does an *undecided* filter:
+//! one that cannot be evaluated, as after a division by zero.
 //!
 //! A *slot* is the index of a raw field, and a *cell* is a field converted to the type that an expression needs. The
 //! *canonical key* is the byte encoding of an entity's join keys.
@@ -14,6 +15,7 @@
 mod erasure;
 mod list;
 mod lookup;
+mod pushed;
 mod row_key;
 mod table;
 
@@ -31,13 +33,14 @@ use featuregrid_protocol::time::Timestamp;
 
 pub(super) use self::erasure::ErasureFilter;
 pub(crate) use self::lookup::LookupArguments;
+pub use self::pushed::{PushedField, PushedValues};
 pub(super) use self::row_key::RowKeyProjector;
 use self::table::CompiledRow;
 pub(super) use self::table::RowChange;
 use super::fault::{FaultKind, FieldFaults};
 use super::field::DecodedField;
 use super::typed::{RecordCells, RequiredCells};
-use crate::expression::{CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs};
+use crate::expression::{CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs, UndecidedCheck};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProjectionOutcome {
@@ -100,7 +103,7 @@ pub(super) struct ViewProjector {
     table: CompiledRow,
     /// The canonical key of the most recent row. This field and the following ones are buffers that each record reuses.
     pub(super) key: Vec<u8>,
-    filter_results: Vec<Option<bool>>,
+    filter_results: Vec<Option<FilterVerdict>>,
     /// One number for each measure with a valid value. A text is represented by its hash, and is stored in `texts`.
     row: Vec<i64>,
     texts: TextBuffer,
@@ -111,6 +114,27 @@ pub(super) struct ViewProjector {
 struct Condition {
     needs: RequiredCells,
     filter: CompiledFilter,
+    undecided: Option<UndecidedCheck>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FilterVerdict {
+    Holds,
+    Fails,
+    Undecided,
+}
+
+/// What becomes of a record for which a filter cannot be evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UndecidedRecords {
+    Flagged,
+    Unmatched,
+}
+
+impl UndecidedRecords {
+    pub(super) fn of(source: &SourcePlan, log_timestamp: Timestamp) -> Self {
+        if source.flags_undecided_filters(log_timestamp) { Self::Flagged } else { Self::Unmatched }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -163,7 +187,27 @@ impl CompiledKeyPart {
 
 impl Condition {
     fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
-        Self { needs: RequiredCells::of(expression, inputs), filter: CompiledFilter::new(expression, inputs) }
+        Self {
+            needs: RequiredCells::of(expression, inputs),
+            filter: CompiledFilter::new(expression, inputs),
+            undecided: UndecidedCheck::new(expression, inputs),
+        }
+    }
+
+    #[inline]
+    fn verdict<'r>(
+        &self,
+        inputs: &ExpressionInputs,
+        cells: &mut RecordCells<'r>,
+        event: &ProjectionInput<'r>,
+        undecided: UndecidedRecords,
+    ) -> Result<FilterVerdict, WrongType> {
+        if holds(self, inputs, cells, event)? {
+            return Ok(FilterVerdict::Holds);
+        }
+        let is_undecided = undecided == UndecidedRecords::Flagged
+            && self.undecided.as_ref().is_some_and(|check| check.holds(&cells.row(event.ts)));
+        Ok(if is_undecided { FilterVerdict::Undecided } else { FilterVerdict::Fails })
     }
 }
 
@@ -219,15 +263,17 @@ impl ViewProjector {
     pub(super) fn project(
         &mut self,
         event: &ProjectionInput<'_>,
+        undecided: UndecidedRecords,
         rows: &mut RowBatch,
         faults: &mut FieldFaults,
     ) -> ProjectionOutcome {
         let mut cells = RecordCells::new(&self.inputs, faults);
         let mut is_match_uncertain = false;
         if let Some(filter) = &self.filter {
-            match holds(filter, &self.inputs, &mut cells, event) {
-                Ok(true) => {}
-                Ok(false) => return ProjectionOutcome::Unmatched,
+            match filter.verdict(&self.inputs, &mut cells, event, undecided) {
+                Ok(FilterVerdict::Holds) => {}
+                Ok(FilterVerdict::Fails) => return ProjectionOutcome::Unmatched,
+                Ok(FilterVerdict::Undecided) => is_match_uncertain = true,
                 Err(_) if filter.needs.has_uncarried_field(&self.inputs, event) => is_match_uncertain = true,
                 Err(_) => return ProjectionOutcome::Rejected,
             }
@@ -236,7 +282,7 @@ impl ViewProjector {
         if self.encode_key(&mut cells, event).is_err() {
             return ProjectionOutcome::Rejected;
         }
-        let (Ok(id), Ok((present, mut bad))) = (event.id, self.measure(&mut cells, event)) else {
+        let (Ok(id), Ok((present, mut bad))) = (event.id, self.measure(&mut cells, event, undecided)) else {
             return ProjectionOutcome::Rejected;
         };
         if is_match_uncertain {
@@ -269,6 +315,7 @@ impl ViewProjector {
         &mut self,
         cells: &mut RecordCells<'r>,
         event: &ProjectionInput<'r>,
+        undecided: UndecidedRecords,
     ) -> Result<(u64, u64), WrongType> {
         self.row.clear();
         self.texts.clear();
@@ -281,17 +328,22 @@ impl ViewProjector {
             if let Some(filter) = measure.filter {
                 let passes = match self.filter_results[filter] {
                     Some(cached) => Ok(cached),
-                    None => holds(&self.filters[filter], &self.inputs, cells, event),
+                    None => self.filters[filter].verdict(&self.inputs, cells, event, undecided),
                 };
                 self.filter_results[filter] = passes.ok();
                 match passes {
-                    Ok(true) => {}
-                    Ok(false) => continue,
+                    Ok(FilterVerdict::Holds) => {}
+                    Ok(FilterVerdict::Fails) => continue,
+                    Ok(FilterVerdict::Undecided) => {
+                        present |= 1 << at;
+                        bad |= 1 << at;
+                        continue;
+                    }
                     Err(wrong) => {
                         wrong.ignore_if_allowed()?;
-                        // The event might have passed the filter, so mark the measure's value, if any, as bad.
-                        // Only the counts of changing rows can be bad, and only such rows have uncarried fields.
+                        // The event might have passed the filter. Below format level 5, a count cannot be bad.
                         if measure.value.is_some()
+                            || undecided == UndecidedRecords::Flagged
                             || self.filters[filter].needs.has_uncarried_field(&self.inputs, event)
                         {
                             present |= 1 << at;

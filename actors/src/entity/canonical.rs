@@ -301,7 +301,7 @@ fn take_cells(
         let spec = shape.cells.cell_spec(column);
         let cell = cell::take_cell(spec, input)?;
         if !shape.collection_specs.is_empty() {
-            counts.push(cell.n);
+            counts.push(spec.valid_rows(&cell));
         }
         // Column 0 counts all rows, so it bounds the other columns.
         if column == 0 {
@@ -457,13 +457,13 @@ fn take_row(
 /// Whether a row's `present` and `bad` masks agree with the columns of `shape`.
 fn has_possible_masks(shape: &LadderShape, head: &RawHead) -> bool {
     let all_columns = u64::MAX >> (64 - shape.inputs.len());
-    let mut columns_with_value = 0u64;
-    for (column, ColumnInput { value, .. }) in shape.inputs.iter().enumerate() {
-        columns_with_value |= u64::from(value.is_some()) << column;
+    let mut fallible_columns = 0u64;
+    for (column, ColumnInput { measure, .. }) in shape.inputs.iter().enumerate() {
+        fallible_columns |= (shape.fallible_measures >> measure & 1) << column;
     }
 
     let are_columns_known = head.present & !all_columns == 0;
-    let may_be_bad = head.present & columns_with_value;
+    let may_be_bad = head.present & fallible_columns;
     let are_bad_bits_possible = head.bad & !may_be_bad == 0;
     // Every row is present in column 0.
     let has_first_column = head.present & 1 == 1;

@@ -43,7 +43,8 @@ pub(super) fn put_cell(tracked: CellSpec, cell: &MeasureAccumulator, out: &mut V
             put(out, cell.n.into());
             put(out, cell.bad.into());
         }
-        BadRows::Uncertain => put(out, u128::from(cell.bad) << 64 | u128::from(cell.n)),
+        // Without bad rows, these have the encoding of `Impossible`, with which earlier releases stored them.
+        BadRows::Uncertain | BadRows::Undecided => put(out, u128::from(cell.bad) << 64 | u128::from(cell.n)),
     }
 
     match cell.n {
@@ -151,7 +152,7 @@ pub(super) fn take_cell(
             cell.n = input.small()?;
             cell.bad = input.small()?;
         }
-        BadRows::Uncertain => {
+        BadRows::Uncertain | BadRows::Undecided => {
             let counts = input.unsigned()?;
             cell.n = counts as u64;
             cell.bad = (counts >> 64) as u64;

@@ -20,7 +20,7 @@ use featuregrid_protocol::row::{Position, Row};
 use featuregrid_protocol::time::Timestamp;
 
 use super::heap::RowTexts;
-use crate::aggregate::{CellForm, CellInput, CollectionItem, ValueCollection};
+use crate::aggregate::{BadRows, CellForm, CellInput, CollectionItem, ValueCollection};
 use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 
 const PACKED_HEADER_WORDS: usize = 3;
@@ -130,7 +130,7 @@ impl<'a> RawRows<'a> {
         assert!(stride >= if PACKED { PACKED_HEADER_WORDS } else { UNPACKED_HEADER_WORDS }, "a row has a header");
         for (column, input) in self.shape.inputs.iter().enumerate() {
             let mut left = self.words;
-            let skips_bad_rows = input.value.is_some();
+            let skips_bad_rows = self.shape.cells.cell_spec(column).bad != BadRows::Uncertain;
             let inputs = std::iter::from_fn(move || {
                 let (words, rest) = left.split_at_checked(stride)?;
                 left = rest;
@@ -187,9 +187,7 @@ pub(crate) struct IncomingRow<'a> {
 pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
     let head = row.head;
     let present = column_mask(shape, head.present) & columns;
-    // A row can be bad only for measures that have a value, unless it is a changing row.
-    let may_be_bad = if shape.has_retractions { u64::MAX } else { shape.value_measures };
-    let bad = column_mask(shape, head.present & head.bad & may_be_bad) & columns;
+    let bad = column_mask(shape, head.present & head.bad & shape.fallible_measures) & columns;
 
     // An incoming row contains only its valid numbers, so a number's index is the count of lower bits in this mask.
     // For example, with the mask 0b1101, the measures 0, 2 and 3 have the numbers at the indexes 0, 1 and 2.

@@ -5,7 +5,7 @@
 
 use std::borrow::Borrow;
 
-use featuregrid_protocol::expression::{ExpressionKind, ValueType};
+use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType};
 use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
 use featuregrid_protocol::plan::{DerivedFeature, FormulaInput, ViewPlan};
 use featuregrid_protocol::request::{TypedRequestRow, TypedRequestValue};
@@ -23,7 +23,7 @@ pub struct DerivedEvaluators(Vec<DerivedEvaluator>);
 pub(crate) struct DerivedEvaluator {
     program: FormulaProgram,
     /// Where each cell comes from. The program reads its inputs from a row of cells.
-    inputs: Vec<FormulaInput>,
+    inputs: Vec<CellOrigin>,
     /// Whether the formula uses a list or a histogram, directly or through other formulas. If so, even a non-null
     /// result can have the status OVERFLOW.
     uses_lists: bool,
@@ -34,6 +34,16 @@ pub(crate) struct DerivedEvaluator {
     /// Replaces a null result.
     default: Option<Value>,
 }
+
+#[derive(Clone, Copy, Debug)]
+enum CellOrigin {
+    Value(FormulaInput),
+    /// The flags of the result with this index.
+    Flags(usize),
+}
+
+/// In a compiled formula, `flags(x)` is an input whose number is this much higher than that of `x`.
+const FIRST_FLAGS_INPUT: usize = usize::MAX / 2;
 
 #[derive(Debug)]
 enum FormulaProgram {
@@ -88,7 +98,8 @@ impl DerivedEvaluators {
 
 impl DerivedEvaluator {
     fn compile(derived: &DerivedFeature, resolve: &impl Fn(usize) -> FormulaInput) -> Self {
-        let formula = &derived.formula;
+        let formula =
+            &derived.formula.replacing_flags(&|result| Expression::input(FIRST_FLAGS_INPUT + result, ValueType::Int));
         // Compiling assigns a cell to each input that the formula uses.
         let mut inputs = ExpressionInputs::default();
         let program = match formula.kind {
@@ -104,9 +115,13 @@ impl DerivedEvaluator {
 
         let mut uses_lists = false;
         formula.visit(&mut |part| uses_lists |= part.list_function().is_some());
+        let origin = |input: usize| match input.checked_sub(FIRST_FLAGS_INPUT) {
+            Some(result) => CellOrigin::Flags(result),
+            None => CellOrigin::Value(resolve(input)),
+        };
         Self {
             program,
-            inputs: inputs.cells().iter().map(|(input, _)| resolve(*input)).collect(),
+            inputs: inputs.cells().iter().map(|(input, _)| origin(*input)).collect(),
             uses_lists,
             text_bytes_max: usize::MAX,
             of: formula.of,
@@ -114,11 +129,11 @@ impl DerivedEvaluator {
         }
     }
 
-    /// The indexes of the results that the formula uses.
+    /// The indexes of the results whose values the formula uses.
     pub(crate) fn results(&self) -> impl Iterator<Item = usize> {
-        self.inputs
-            .iter()
-            .filter_map(|input| if let FormulaInput::Result(result) = input { Some(*result) } else { None })
+        self.inputs.iter().filter_map(|input| {
+            if let CellOrigin::Value(FormulaInput::Result(result)) = input { Some(*result) } else { None }
+        })
     }
 
     /// The status of an input as this formula sees it. An overflowed histogram is still usable, because the counts that
@@ -156,8 +171,9 @@ impl DerivedEvaluator {
         let mut has_overflowed_input = false;
         for input in &self.inputs {
             let cell = match *input {
-                FormulaInput::Request(value) => of_request(sent.get(value)),
-                FormulaInput::Result(result) => {
+                CellOrigin::Flags(result) => flags_of(&readings[result], tally),
+                CellOrigin::Value(FormulaInput::Request(value)) => of_request(sent.get(value)),
+                CellOrigin::Value(FormulaInput::Result(result)) => {
                     let reading = &readings[result];
                     inherited.inexact_input |= reading.inexact_input;
                     inherited.rounded |= reading.rounded;
@@ -223,6 +239,13 @@ pub(crate) fn of_result(value: &Value) -> ExpressionCell<'_> {
         Value::Text(text) => ExpressionCell::Text(text),
         Value::Timestamp(at) => ExpressionCell::Timestamp(*at),
     }
+}
+
+/// The bits of `FeatureColumn.flags` that a reply has for this reading.
+fn flags_of<V>(reading: &FeatureReading<V>, tally: &EvaluationTally) -> ExpressionCell<'static> {
+    let [rounded, inexact_input, partial_coverage] =
+        [reading.rounded || tally.is_time_rounded, reading.inexact_input, reading.partial_coverage].map(i128::from);
+    ExpressionCell::Number(rounded | inexact_input << 1 | partial_coverage << 2)
 }
 
 fn of_request(sent: &TypedRequestValue) -> ExpressionCell<'_> {

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{
-    AbsenceReason, CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, pattern,
+    AbsenceReason, CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType,
 };
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -49,10 +49,10 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Compare(op), [left, right]) => compare(*op, left, right, inputs),
         (ExpressionFunction::In, [value, list @ ..]) => is_in(value, list, inputs),
         (
-            ExpressionFunction::Matches,
+            ExpressionFunction::Matches | ExpressionFunction::MatchesCharacters,
             [value, Expression { kind: ExpressionKind::Literal(ExpressionLiteral::Text(text)), .. }],
         ) => {
-            let Ok(pattern) = pattern(text) else { unchecked(expression) };
+            let Ok(pattern) = function.pattern_unit().compile(text) else { unchecked(expression) };
             let value = text::compile(value, inputs);
             Arc::new(move |row| bad_to_null(value(row).map(|value| pattern.is_match(value.as_bytes()))))
         }

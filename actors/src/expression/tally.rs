@@ -5,6 +5,7 @@ use std::cell::Cell;
 
 use featuregrid_protocol::expression::AbsenceReason;
 use featuregrid_protocol::limits::READ_STEPS_MAX;
+use featuregrid_protocol::value::EdgePrecision;
 
 use super::ExpressionRow;
 
@@ -18,9 +19,16 @@ pub struct EvaluationTally {
     pub(super) has_overflow: Cell<bool>,
     /// Whether the current expression returned a list in which a null replaces an invalid item.
     pub(super) has_invalid_item: Cell<bool>,
+    /// Whether the evaluation time was rounded. The reply then flags every result, which `flags(x)` must show.
+    pub(super) is_time_rounded: bool,
 }
 
 impl EvaluationTally {
+    #[must_use]
+    pub(crate) fn at_edge(edge: EdgePrecision) -> Self {
+        Self { is_time_rounded: edge == EdgePrecision::Rounded, ..Self::default() }
+    }
+
     #[must_use]
     pub fn steps(&self) -> u64 {
         self.steps.get()

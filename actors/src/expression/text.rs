@@ -10,14 +10,13 @@ use std::sync::Arc;
 
 use featuregrid_protocol::expression::{
     AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, character_pattern,
-    pattern,
 };
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
 use featuregrid_protocol::value::{Value, record};
 
 use super::condition::CompiledCondition;
 use super::list::ListItem;
-use super::shared::{absent, all, both, operands, unchecked};
+use super::shared::{CompiledOperand, absent, all, both, operands, unchecked};
 use super::{
     CompiledExpression, ExpressionCell, ExpressionInputs, TextCode, exact, float, list_values, logic, text_edits,
     timestamp,
@@ -64,14 +63,14 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Upper, [value]) => cased(value, inputs, u8::is_ascii_lowercase, str::to_ascii_uppercase),
         (ExpressionFunction::Trim, [value]) => trim(value, inputs),
         (
-            ExpressionFunction::Capture,
+            ExpressionFunction::Capture | ExpressionFunction::CaptureCharacters,
             [value, Expression { kind: ExpressionKind::Literal(ExpressionLiteral::Text(text)), .. }],
         ) => {
-            let Ok(pattern) = pattern(text) else { unchecked(expression) };
+            let Ok(pattern) = function.pattern_unit().compile(text) else { unchecked(expression) };
             let value = compile(value, inputs);
             Arc::new(move |row| {
                 let text = value(row)?;
-                // Patterns match bytes, so the first group may end inside a character. The result is then null.
+                // If the pattern matches bytes, the first group may end inside a character. The result is then null.
                 let group = pattern.captures(text.as_bytes()).and_then(|found| text.get(found.get(1)?.range()));
                 group.map(|group| Cow::Owned(group.to_owned())).ok_or(AbsenceReason::Null)
             })
@@ -141,6 +140,13 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
                 let end = bounds.get(1).map_or(Ok(i128::MAX), |bound| bound.evaluate(row));
                 let (text, (start, end)) = both(whole(row), both(bounds[0].evaluate(row), end))?;
                 bad_if_none(text_edits::substring(&text, start, end).map(str::to_owned)).map(Cow::Owned)
+            })
+        }
+        (ExpressionFunction::Truncate, [bytes]) => {
+            let bytes = CompiledOperand::new(bytes, inputs, exact::compile);
+            Arc::new(move |row| {
+                let (text, bytes) = both(whole(row), bytes.evaluate(row))?;
+                bad_if_none(text_edits::truncate(&text, bytes).map(str::to_owned)).map(Cow::Owned)
             })
         }
         (ExpressionFunction::Replace, [old, new]) => {

@@ -1,4 +1,4 @@
-//! The substring, split and replace functions of expressions. Each returns `None` if an argument is invalid or a size
+//! The substring, truncate, split and replace functions of expressions. Each returns `None` if an argument is invalid or a size
 //! limit is exceeded.
 
 use featuregrid_protocol::expression::Regex;
@@ -18,6 +18,12 @@ pub(super) fn substring(text: &str, start: i128, end: i128) -> Option<&str> {
         text.char_indices().nth(char_index).map_or(text.len(), |(offset, _)| offset)
     };
     bounded(&text[byte_offset(start)..byte_offset(end)])
+}
+
+/// The longest beginning of the text that has at most `bytes` bytes.
+pub(super) fn truncate(text: &str, bytes: i128) -> Option<&str> {
+    let end = usize::try_from(bytes.min(text.len() as i128)).ok()?;
+    bounded(&text[..text.floor_char_boundary(end)])
 }
 
 pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> {

@@ -19,13 +19,13 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{
-    DoubtCounters, FeaturePlan, FormulaInput, LadderLevel, MissingPolicy, Plan, ViewPlan, Window, WindowShift,
+    DoubtCounters, FeaturePlan, FormulaInput, LadderLevel, MissingPolicy, Operator, Plan, ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
 use super::lookup_marks::FeatureMarks;
-use crate::aggregate::{AnswerSpec, BasicSlots, CollectionKind};
+use crate::aggregate::{AnswerSpec, BadRows, BasicSlots, CollectionKind};
 use crate::expression::DerivedEvaluators;
 use crate::window::{LadderBounds, LadderShape, WindowIndex};
 
@@ -81,6 +81,8 @@ pub(crate) struct FeatureLayout {
     /// Set if the value can be computed from the [`crate::aggregate::BasicStatistics`] of the window at the evaluation
     /// time, which is the fast path.
     pub(crate) basic: Option<BasicSlots>,
+    /// Whether the feature counts events, in a column that includes those for which the view's filter is undecided.
+    pub(crate) subtracts_bad_rows: bool,
     /// With `row_key`, the ids that count the rows whose join key or event time is unknown.
     pub(crate) unplaced_rows: Option<DoubtCounters>,
     /// The first evaluation time at which the feature has all its events. Earlier values have partial coverage.
@@ -266,7 +268,11 @@ fn feature_layout(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape], feature:
     let basic =
         if is_plain && marks.is_none() { shape.cells.basic_slots(row, feature.column, feature.operator) } else { None };
 
+    let includes_bad_rows = shape.cells.cell_spec(feature.column).bad == BadRows::Uncertain;
+    let counts_events = matches!(feature.operator, Operator::Count | Operator::Rate) && !shape.has_retractions;
+
     FeatureLayout {
+        subtracts_bad_rows: includes_bad_rows && counts_events && main_window.last_n.is_none(),
         ladder: feature.ladder,
         column: feature.column,
         shift: feature.shift,

@@ -293,7 +293,8 @@ impl ShardReader<'_> {
         let reusable_results = if is_repeat { view_layout.features.len() } else { 0 };
         self.scratch.derivation.keep_first(reusable_results);
 
-        let tally = EvaluationTally::default();
+        let edge = evaluation_time.map_or(EdgePrecision::Exact, |time| view_layout.edge(time, tick_before));
+        let tally = EvaluationTally::at_edge(edge);
         // With `missing: empty`, an entity without rows has the values of empty windows.
         let is_found = self.scratch.has_rows || view_layout.missing == MissingPolicy::Empty;
         let has_values = is_found && evaluation_time.is_some();
@@ -533,6 +534,9 @@ impl ReadBuffers {
         let rows = results.basic(feature.basic.as_ref()?);
         let partial_coverage = results.is_truncated() | (evaluation_time < feature.whole_from);
         let has_invalid_input = rows.bad > 0;
+        if has_invalid_input && feature.subtracts_bad_rows {
+            return None;
+        }
         Some(basic_answer(&feature.answer, rows)?.with_flags(
             has_invalid_input,
             partial_coverage,
@@ -563,7 +567,10 @@ impl ReadBuffers {
         let window = feature.own.target.window;
         let mut is_truncated = results_of(main_window).is_truncated();
         let mut rounded = results_of(main_window).is_rounded(window);
-        let (rows, collected) = window_aggregate(shape, feature.column, main_window, results_of(main_window));
+        let (mut rows, collected) = window_aggregate(shape, feature.column, main_window, results_of(main_window));
+        if feature.subtracts_bad_rows {
+            rows.n -= rows.bad;
+        }
         let mut reading = match (&feature.baseline, &collected) {
             (Some(baseline), Some(collected)) => {
                 is_truncated |= results_of(baseline).is_truncated();

@@ -137,6 +137,7 @@ mod tests {
             value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), MeasureType::Numbers(NumericDomain::Int))),
             rank: None,
             exact_up_to: None,
+            text_limit: None,
             marks: None,
         };
         let column = |(measure, since): &(usize, u64)| ColumnPlan {

@@ -60,6 +60,8 @@ pub(crate) struct LadderShape {
     pub(crate) is_identity_mapping: bool,
     /// Bit mask of the measures that have a value. A row's numbers are in this order.
     pub(crate) value_measures: u64,
+    /// Bit mask of the measures for which a row can be bad.
+    pub(crate) fallible_measures: u64,
     row_words: usize,
     /// The features' windows, grouped by anchor. The first group ends at the evaluation time and contains the longest
     /// window.
@@ -127,8 +129,17 @@ fn cell_spec(source: &SourcePlan, view: &ViewPlan, column: &ColumnPlan) -> CellS
         return CellSpec { bad: BadRows::Invalid, keeps: column.accumulators };
     }
 
-    let is_filtered = view.filter.is_some() || measure.filter.is_some();
-    let bad = if source.has_row_key() && is_filtered { BadRows::Uncertain } else { BadRows::Impossible };
+    let mut filters = view.filter.iter().chain(&measure.filter);
+    let bad = if source.has_row_key() {
+        // Debezium may leave out any input of a filter.
+        if filters.next().is_some() { BadRows::Uncertain } else { BadRows::Impossible }
+    } else if !filters.any(|filter| source.may_leave_undecided(filter)) {
+        BadRows::Impossible
+    } else if measure.filter.is_some() {
+        BadRows::Undecided
+    } else {
+        BadRows::Uncertain
+    };
     CellSpec { bad, keeps: column.accumulators.of_rows() }
 }
 
@@ -163,6 +174,9 @@ impl LadderShape {
             column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
         };
 
+        let fallible = plan.columns.iter().zip(&cell_specs).filter(|(_, spec)| spec.bad != BadRows::Impossible);
+        let fallible_measures = bit_mask(fallible.map(|(column, _)| column.measure));
+
         let table = table_shape(source, view);
         let mut shape = Self {
             // Set below, because it depends on the other fields.
@@ -182,6 +196,7 @@ impl LadderShape {
             summed_measures: bit_mask(plan.columns.iter().filter(is_summed).map(|column| column.measure)),
             is_identity_mapping: plan.columns.iter().enumerate().all(|(index, column)| column.measure == index),
             value_measures: bit_mask((0..view.measures.len()).filter(|measure| has_value(*measure))),
+            fallible_measures,
             groups,
             longest,
             table,

@@ -95,6 +95,7 @@ pub(super) fn next_plan_with(
         plan.sources[source].past.note_lost_rows(lost);
     }
     remember_earlier_rules(&mut plan, previous, at);
+    remember_unflagged_rows(&mut plan, previous, level, at);
     Ok(plan.activated_at(level, at))
 }
 
@@ -111,6 +112,18 @@ fn remember_earlier_rules(plan: &mut Plan, previous: Option<&Plan>, at: &Activat
             let (lateness_horizon, id_retention) = spans(before);
             let maxima = at.maxima.clone();
             source.past.earlier_rules.push(EarlierTimeRules { lateness_horizon, id_retention, maxima });
+        }
+    }
+}
+
+/// At the upgrade to [`FormatLevel::UNDECIDED_FILTERS`], records which changing rows were added before it.
+fn remember_unflagged_rows(plan: &mut Plan, previous: Option<&Plan>, level: FormatLevel, at: &ActivationPoint) {
+    let sources = plan.sources.iter_mut().zip(previous.iter().flat_map(|plan| &plan.sources));
+    for (id, (source, before)) in (0..).map(SourceId).zip(sources) {
+        let is_raised = before.level < FormatLevel::UNDECIDED_FILTERS && level >= FormatLevel::UNDECIDED_FILTERS;
+        if is_raised && source.has_row_key() {
+            // The maximum event time of a table log is at least the load time of each of its records.
+            source.past.unflagged_until = at.max_event_time(id);
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::ids::{ColumnId, ControlIndex};
 use crate::plan::sink::SinkPlan;
 use crate::plan::{
     DerivedPlan, ExponentialDecay, FeaturePlan, FormulaInput, JoinedViewPlan, LookupInput, ObjectKind, Plan,
-    ServiceResult, SourcePlan, ViewPlan, Window,
+    PushReturns, ServiceResult, SourcePlan, ViewPlan, Window,
 };
 use crate::time::Timestamp;
 
@@ -233,6 +233,11 @@ impl ChangeCollector {
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);
+        }
+        if before.push.returns != now.push.returns {
+            let width = if now.push.returns == PushReturns::All { "wider" } else { "narrower" };
+            let subject = format!("push_returns of source {} (its replies may get {width})", now.name);
+            self.add(ChangeKind::Changed, subject, ChangeEffect::Immediate);
         }
     }
 

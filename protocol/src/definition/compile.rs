@@ -44,7 +44,7 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::{ObjectKind, Plan, RowKeyPlan, SourceKind, SourcePast, SourcePlan, ViewPlan};
+use crate::plan::{ObjectKind, Plan, PushPlan, RowKeyPlan, SourceKind, SourcePast, SourcePlan, ViewPlan};
 use crate::shared::SharedVec;
 use crate::time::Span;
 
@@ -101,7 +101,8 @@ pub(super) fn plan(
                 views.push(plan_view(resolved, source.slack, origin, errors));
             }
         }
-        source_plans[at] = Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), ..source });
+        source_plans[at] =
+            Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), push: PushPlan::default(), ..source });
     }
 
     let source_plans: Vec<SourcePlan> = source_plans.into_iter().collect::<Option<_>>()?;
@@ -163,7 +164,11 @@ fn plan_sources(
             return before.filter(|source| may_be_absent(source)).map(absent);
         };
         let key = row_key::resolve(source_draft, &mut fields[usize::from(id.0)], errors);
-        let plan = source_plan(source_draft, key, origin.past_of(id))?;
+        let mut plan = source_plan(source_draft, key, origin.past_of(id))?;
+        if source_draft.is_event_source() {
+            let computed_fields = fields[usize::from(id.0)].computed_fields();
+            plan.push = PushPlan { returns: source_draft.push_returns, computed_fields };
+        }
         if let Some(before) = before {
             row_key::check_unchanged(source_draft, &plan, before, errors);
         }
@@ -362,6 +367,7 @@ fn source_plan(draft: &SourceDraft, row_key: Option<RowKeyPlan>, past: SourcePas
         level: FormatLevel::NEWEST,
         dedup_window: draft.dedup_window.map(|window| window.value),
         kind,
+        push: PushPlan::default(),
         past,
     })
 }

@@ -1,7 +1,9 @@
 //! Parses the YAML of a definitions file, which must be one document without anchors, aliases, tags or duplicate keys.
+//! Its `version` is expanded into the keys that it stands for.
 
 use std::collections::BTreeMap;
 
+use super::version;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, SourceText, TextLocation};
 use crate::format_level::FormatLevel;
@@ -39,6 +41,9 @@ pub(super) fn parse_after(text: &str, lines_before: usize, errors: &mut ErrorCol
         let advice = if line.contains("${") { VARIABLE_ADVICE } else { "" };
         errors.add(problem.at, message(&problem.value) + advice);
         return None;
+    }
+    if let Some(root) = &mut root {
+        version::expand(root, errors);
     }
     root
 }

@@ -20,14 +20,15 @@ mod view;
 mod window;
 
 use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject, with_metadata};
+use super::text_limit::TextLimit;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
-use crate::expression::{self, ExpressionText, SyntaxTree, field_name};
+use crate::expression::{self, ExpressionText, PatternUnit, SyntaxTree, field_name};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::plan::{
-    FieldKind, FieldPlan, LatePolicy, LatenessClock, MissingPolicy, Operator, PathStep, ReadingVersion, RecordFormat,
-    RequestValue, UndatedPolicy, Window, WindowShift,
+    FieldKind, FieldPlan, LatePolicy, LatenessClock, MissingPolicy, Operator, PathStep, PushReturns, ReadingVersion,
+    RecordFormat, RequestValue, UndatedPolicy, Window, WindowShift,
 };
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
@@ -84,6 +85,7 @@ pub(super) struct SourceDraft {
     pub(super) late_policy: LatePolicy,
     /// What happens to a record that has no timestamp in the log.
     pub(super) undated: UndatedPolicy,
+    pub(super) push_returns: PushReturns,
     pub(super) kind: SourceKindDraft,
 }
 
@@ -156,6 +158,8 @@ pub(super) struct ViewDraft {
     pub(super) filter: Option<SyntaxTree>,
     pub(super) max_age: Option<LocatedValue<Span>>,
     pub(super) missing: MissingPolicy,
+    /// The default for the features.
+    pub(super) text_limit: Option<TextLimit>,
     /// How long state is kept after an entity's last event.
     pub(super) ttl: Option<LocatedValue<Span>>,
     pub(super) features: Vec<FeatureDraft>,
@@ -203,6 +207,8 @@ pub(super) struct FeatureDraft {
     pub(super) fields: Vec<LocatedText>,
     /// The size up to which the result is exact rather than estimated; `None` for the operator's default.
     pub(super) exact_up_to: Option<u32>,
+    /// The feature's own `max_text_bytes`.
+    pub(super) text_limit: Option<LocatedValue<TextLimit>>,
     /// The `by` expression of operators that rank rows.
     pub(super) rank: Option<SyntaxTree>,
     pub(super) filter: Option<SyntaxTree>,
@@ -247,6 +253,7 @@ pub(super) struct ServiceDraft {
 
 const FILE: SectionKeys = SectionKeys {
     known: &[
+        "version",
         "project",
         "entities",
         "sources",
@@ -315,7 +322,7 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 35] = [
 /// which any section may be missing.
 pub(super) fn read(
     root: &YamlNode,
-    text: &SourceText<'_>,
+    source: &SourceText<'_>,
     is_part: bool,
     errors: &mut ErrorCollector,
 ) -> DefinitionsDraft {
@@ -323,6 +330,7 @@ pub(super) fn read(
         return DefinitionsDraft::default();
     };
 
+    let text = &DraftText { source, patterns: PatternUnit::default() };
     refuse_merge_keys(&file, errors);
     let project = read_project(&file, errors);
 
@@ -349,7 +357,7 @@ pub(super) fn read(
     };
     let views = match views_node {
         Some(node) => section(node, "feature_views", "a feature view", errors, |name, node, errors| {
-            view::read(name, node, text, errors)
+            view::read(name, node, &text.of_object(node, errors), errors)
         }),
         None => has_tables.then(Vec::new),
     };
@@ -398,8 +406,9 @@ fn read_project(file: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<L
     is_valid.then_some(name)
 }
 
-fn read_sources(node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<SourceDraft>> {
+fn read_sources(node: &YamlNode, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<Vec<SourceDraft>> {
     section(node, "sources", "a source", errors, |name, node, errors| {
+        let text = &text.of_object(node, errors);
         // Only a derived source has a parent (`from`) or lookups (`with`).
         match node.member("from").or(node.member("with")) {
             Some(_) => derived_source::read(name, node, text, errors),
@@ -410,16 +419,20 @@ fn read_sources(node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollec
 
 fn read_joined_views(
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<joined::JoinedViewDraft>> {
     errors.require_level(FormatLevel::THREE, node.at, "`joined_views`");
-    section(node, "joined_views", "a joined view", errors, |name, node, errors| joined::read(name, node, text, errors))
+    section(node, "joined_views", "a joined view", errors, |name, node, errors| {
+        joined::read(name, node, &text.of_object(node, errors), errors)
+    })
 }
 
-fn read_sinks(node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<sink::SinkDraft>> {
+fn read_sinks(node: &YamlNode, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<Vec<sink::SinkDraft>> {
     errors.require_level(FormatLevel::TWO, node.at, "`sinks`");
-    section(node, "sinks", "a sink", errors, |name, node, errors| sink::read(name, node, text, errors))
+    section(node, "sinks", "a sink", errors, |name, node, errors| {
+        sink::read(name, node, &text.of_object(node, errors), errors)
+    })
 }
 
 /// Parses the section `tables`. A table is both a source and a view, so its name must be free among both.
@@ -427,7 +440,7 @@ fn read_tables(
     node: &YamlNode,
     sources: &[SourceDraft],
     views: &[ViewDraft],
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Vec<SourceDraft> {
     let read_table = |name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector| {
@@ -437,15 +450,34 @@ fn read_tables(
             let message = format!("the name {} is used in {} too", quoted(&name.value), errors.line_name(other.at));
             return reject(errors, name.at, format!("{message}; rename one of them"));
         }
-        table::read(name, node, text, errors)
+        table::read(name, node, &text.of_object(node, errors), errors)
     };
     section(node, "tables", "a table", errors, read_table).unwrap_or_default()
 }
 
-/// A function that parses an expression. The `&str` names the expression's context in error messages.
-type ExpressionParser = fn(&YamlNode, &str, &SourceText<'_>, &mut ErrorCollector) -> Option<SyntaxTree>;
+/// What the expressions of an object are parsed with.
+pub(super) struct DraftText<'t> {
+    source: &'t SourceText<'t>,
+    patterns: PatternUnit,
+}
 
-fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
+impl DraftText<'_> {
+    /// Applies the setting `patterns` of an object.
+    fn of_object(&self, object: &YamlNode, errors: &mut ErrorCollector) -> Self {
+        let section =
+            object.member("patterns").and_then(|_| YamlSection::open(object, object.at, "expressions", errors));
+        let setting = section
+            .and_then(|section| field::one_of(&section, "patterns", &PatternUnit::ALL, PatternUnit::name, errors));
+        let Some(setting) = setting else { return Self { ..*self } };
+        errors.require_level(FormatLevel::FIVE, setting.at, "`patterns`");
+        Self { patterns: setting.value, ..*self }
+    }
+}
+
+/// A function that parses an expression. The `&str` names the expression's context in error messages.
+type ExpressionParser = fn(&YamlNode, &str, &DraftText<'_>, &mut ErrorCollector) -> Option<SyntaxTree>;
+
+fn expression(node: &YamlNode, owner: &str, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
     parse(node, owner, false, text, errors)
 }
 
@@ -453,7 +485,7 @@ fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut 
 fn joined_expression(
     node: &YamlNode,
     owner: &str,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SyntaxTree> {
     parse(node, owner, true, text, errors)
@@ -463,14 +495,18 @@ fn parse(
     node: &YamlNode,
     owner: &str,
     has_joins: bool,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SyntaxTree> {
     let word = node.word(owner, errors)?;
     let YamlValue::Scalar(scalar) = &node.value else { return None };
     // YAML's quotes, escapes and line breaks shift the characters, so errors need the place of each one in the file.
-    let character_locations = text.marks(&word.value, scalar.style, node.at, scalar.end);
-    expression::parse(ExpressionText { text: &word.value, marks: &character_locations, owner, has_joins }, errors)
+    let character_locations = text.source.marks(&word.value, scalar.style, node.at, scalar.end);
+    let patterns = text.patterns;
+    expression::parse(
+        ExpressionText { text: &word.value, marks: &character_locations, owner, has_joins, patterns },
+        errors,
+    )
 }
 
 /// Parses each named entry of a top-level section with `read_entry`. The limit on views applies to every section.

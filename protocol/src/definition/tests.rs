@@ -11,6 +11,7 @@ mod rows_and_widths;
 mod schema;
 mod sinks;
 mod teams;
+mod versions;
 mod plan_evolution;
 
 use super::*;

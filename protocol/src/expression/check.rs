@@ -13,8 +13,8 @@ mod unify;
 use self::lists::LoopVariable;
 use super::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse};
 use super::{
-    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ResultType, ValueType, functions,
-    literal,
+    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, PatternUnit, ResultType, ValueType,
+    functions, literal,
 };
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, SourceText, TextLocation, YamlStyle};
@@ -93,6 +93,11 @@ pub(crate) trait NameResolver {
     fn has_as_of(&self) -> bool {
         false
     }
+
+    /// Whether the names are results, which have flags.
+    fn has_flags(&self) -> bool {
+        false
+    }
 }
 
 /// Type-checks a tree against the expected class `wanted`.
@@ -141,7 +146,10 @@ pub fn read(
     let marks = source.marks(text, YamlStyle::Plain, TextLocation::START, end);
 
     let mut errors = ErrorCollector::default();
-    let tree = parse(ExpressionText { text, marks: &marks, owner: "expression", has_joins: false }, &mut errors);
+    let tree = parse(
+        ExpressionText { text, marks: &marks, owner: "expression", has_joins: false, patterns: PatternUnit::Bytes },
+        &mut errors,
+    );
     let checked = tree.and_then(|tree| check_result(&tree, None, &mut InputList { inputs, has_event }, &mut errors));
     checked.filter(|_| errors.is_empty()).ok_or_else(|| errors.finish("expression", &source))
 }

@@ -55,6 +55,8 @@ pub(super) enum ParameterKind {
     Variable,
     /// The boolean body of a loop.
     Condition,
+    /// The name of a result.
+    Feature,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,14 +91,35 @@ pub(super) enum CallLowering {
     Bucketize,
     Hash,
     ReplaceMatches,
+    Flags,
     /// An operation on lists or vectors.
     OfList(ListFunction),
 }
 
 /// All functions, in the order of the documentation.
 pub(super) fn all() -> impl Iterator<Item = &'static FunctionSpec> + Clone {
-    BASIC.iter().chain(&level_four::GEOMETRY).chain(&level_four::TEXTS).chain(&level_four::LISTS)
+    BASIC.iter().chain(&level_four::GEOMETRY).chain(&level_four::TEXTS).chain(&LEVEL_FIVE).chain(&level_four::LISTS)
 }
+
+const LEVEL_FIVE: [FunctionSpec; 2] = [
+    plain(
+        "truncate",
+        &[ParameterKind::Text, ParameterKind::Whole],
+        ValueType::Text,
+        CallLowering::Plain(&ExpressionFunction::Truncate),
+        "the whole characters that fit into this many bytes; invalid if negative, or if the result is above 4 KiB",
+    )
+    .since(FormatLevel::FIVE),
+    plain(
+        "flags",
+        &[ParameterKind::Feature],
+        ValueType::Int,
+        CallLowering::Flags,
+        "sum of the feature's flags: 1 `rounded`, 2 `inexact_input`, 4 `partial_coverage`; only in `derived`",
+    )
+    .null("never null")
+    .since(FormatLevel::FIVE),
+];
 
 const BASIC: [FunctionSpec; 36] = {
     use CallLowering::{Calendar, Plain};
@@ -371,6 +394,7 @@ impl FunctionSpec {
             ParameterKind::TextOrList => "text or list",
             ParameterKind::Variable => "x",
             ParameterKind::Condition => "condition",
+            ParameterKind::Feature => "feature",
         };
 
         let required = self.parameters.len() - self.optional;

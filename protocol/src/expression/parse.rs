@@ -9,6 +9,7 @@ use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, SourceInfo};
 use cel::parser::ParseErrors;
 
 use self::explain::{NO_HAS, NO_PATHS, explain};
+use super::PatternUnit;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::limits;
@@ -31,6 +32,8 @@ pub(crate) fn request_name(name: &str) -> Option<&str> {
 pub(crate) struct SyntaxTree {
     pub(crate) at: TextLocation,
     pub(crate) shape: SyntaxKind,
+    /// The setting of the object that the expression belongs to.
+    pub(crate) patterns: PatternUnit,
 }
 
 impl SyntaxTree {
@@ -76,6 +79,7 @@ pub(crate) struct ExpressionText<'t> {
     pub(crate) owner: &'t str,
     /// Whether any identifier may be a prefix, as in `JOIN.RESULT`.
     pub(crate) has_joins: bool,
+    pub(crate) patterns: PatternUnit,
 }
 
 /// Parses an expression and reports errors.
@@ -170,7 +174,7 @@ impl Translation<'_> {
                     && (self.text.has_joins || SCOPES.contains(&scope.as_str())) =>
             {
                 let shape = SyntaxKind::Name(format!("{scope}.{}", select.field));
-                return Ok(SyntaxTree { at: self.at(&select.operand), shape });
+                return Ok(self.node(self.at(&select.operand), shape));
             }
             Expr::Select(select) => {
                 let advice = format!("{NO_PATHS}; for a field of a sequence, write `_` instead of `.`");
@@ -179,7 +183,11 @@ impl Translation<'_> {
             Expr::Map(_) | Expr::Struct(_) => return Err((at, "maps and messages are not supported".to_owned())),
             Expr::Unspecified | Expr::Comprehension(_) => return Err((at, "a value is missing here".to_owned())),
         };
-        Ok(SyntaxTree { at, shape })
+        Ok(self.node(at, shape))
+    }
+
+    fn node(&self, at: TextLocation, shape: SyntaxKind) -> SyntaxTree {
+        SyntaxTree { at, shape, patterns: self.text.patterns }
     }
 
     fn call(&mut self, expression: &IdedExpr, call: &CallExpr, depth: usize) -> Result<SyntaxTree, SyntaxError> {
@@ -199,11 +207,10 @@ impl Translation<'_> {
         // Rewrite CEL's `list.map(x, condition, value)` to `list.filter(x, condition).map(x, value)`.
         if name == "map" && arguments.len() == 4 {
             let variable = arguments[1].clone();
-            let filter =
-                SyntaxTree { at, shape: SyntaxKind::Call("filter".to_owned(), arguments.drain(..3).collect()) };
+            let filter = self.node(at, SyntaxKind::Call("filter".to_owned(), arguments.drain(..3).collect()));
             arguments.splice(..0, [filter, variable]);
         }
-        Ok(SyntaxTree { at, shape: SyntaxKind::Call(name, arguments) })
+        Ok(self.node(at, SyntaxKind::Call(name, arguments)))
     }
 
     /// Whether the expression is an item of a list: a loop variable, or `list[index]`.

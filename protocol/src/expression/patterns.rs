@@ -8,6 +8,41 @@ use regex_syntax::ast::{self, Ast, Flag, Visitor};
 
 use crate::limits;
 
+/// What `.` and classes match in the patterns of `matches` and `capture`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PatternUnit {
+    #[default]
+    Bytes,
+    Characters,
+}
+
+impl PatternUnit {
+    pub const ALL: [Self; 2] = [Self::Bytes, Self::Characters];
+
+    /// The name in definitions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Bytes => "bytes",
+            Self::Characters => "characters",
+        }
+    }
+
+    /// # Errors
+    /// As [`pattern`].
+    pub fn compile(self, text: &str) -> Result<Regex, String> {
+        match self {
+            Self::Bytes => pattern(text),
+            Self::Characters => character_pattern(text),
+        }
+    }
+
+    /// `Bytes` if both units give the same pattern, so that a change of the unit keeps the state of its features.
+    pub(super) fn for_pattern(self, text: &str) -> Self {
+        if self == Self::Characters && over_characters(text) != text { Self::Characters } else { Self::Bytes }
+    }
+}
+
 /// Compiles a regular expression over bytes. Classes and `(?i)` are ASCII-only, because Unicode tables change.
 ///
 /// # Errors
@@ -19,7 +54,7 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
     compile(text)
 }
 
-/// Like [`pattern`], for replacing: `.` and classes such as `[^a]` match a whole character, and not one of its bytes.
+/// Like [`pattern`], but `.` and classes such as `[^a]` match a whole character, and not one of its bytes.
 ///
 /// # Errors
 /// As [`pattern`].

@@ -113,4 +113,6 @@ impl FormatLevel {
     pub const ERASED_COPIES: Self = Self::FIVE;
     /// The key of a lookup applies only to the erasures at which that lookup existed.
     pub const SCOPED_LOOKUP_KEYS: Self = Self::FIVE;
+    /// An event for which a `where` cannot be evaluated flags the features behind it.
+    pub const UNDECIDED_FILTERS: Self = Self::FIVE;
 }

@@ -26,6 +26,9 @@ pub struct Measure {
     pub rank: Option<Expression>,
     /// Overrides the default number of distinct values that are counted exactly.
     pub exact_up_to: Option<u32>,
+    /// Overrides [`limits::TEXT_BYTES_MAX`], the length of the longest text that is kept.
+    #[serde(skip)]
+    pub text_limit: Option<u16>,
     /// Set if this measure uses values that are looked up in other views. The index of a companion measure, which
     /// counts the rows whose looked-up values are marked as approximate or late.
     #[serde(skip)]
@@ -48,7 +51,7 @@ impl Measure {
             Some((packing, MeasureType::Records)) => {
                 packing.arguments().iter().map(|field| record::field_bytes_max(field.of)).sum()
             }
-            _ if self.has_text() => limits::TEXT_BYTES_MAX,
+            _ if self.has_text() => self.text_limit.map_or(limits::TEXT_BYTES_MAX, usize::from),
             _ => 0,
         }
     }
@@ -85,7 +88,7 @@ impl Measure {
 pub enum MeasureType {
     Numbers(NumericDomain),
     Bools,
-    /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
+    /// Texts of at most [`Measure::text_bytes_max`] bytes.
     Texts,
     /// Numbers of `decimal(38, s)`, with this scale. Such a number does not fit a word, so its unscaled digits are
     /// stored as the row's text. This avoids widening the word for all other numbers.

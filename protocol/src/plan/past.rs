@@ -32,6 +32,8 @@ pub struct SourcePast {
     /// In a table and with `row_key`, this takes the place of `newest_deleted`.
     pub lost_rows: Option<LostRows>,
     pub snapshots: ConfirmedSnapshots,
+    /// With `row_key`, an upper bound on the load times of the rows from before format level 5.
+    pub unflagged_until: Option<Timestamp>,
     /// Whether the definitions in force lack the source, because only a backfill has added it or because it was
     /// removed.
     pub is_pending: bool,
@@ -109,6 +111,7 @@ impl Default for SourcePast {
             newest_deleted: Timestamp::MIN,
             lost_rows: None,
             snapshots: ConfirmedSnapshots::NONE,
+            unflagged_until: None,
             is_pending: false,
             was_removed: false,
             unserved_stages: BTreeSet::new(),

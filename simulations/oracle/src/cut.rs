@@ -237,7 +237,7 @@ impl<'a> ReferenceState<'a> {
         let t_max = if is_exact { Timestamp::MIN } else { self.t_max(view.source) };
         let without_value = |status, t| {
             let partial = view.features.iter().map(|feature| is_partial(self.plan, view, feature, t));
-            with_derived(view, partial.map(|partial| without_value(status, partial)).collect(), request_values)
+            with_derived(view, partial.map(|partial| without_value(status, partial)).collect(), request_values, false)
         };
         let requested = requested(&ladders, as_of, source.max_skew);
         if requested < t_max - source.slack {
@@ -314,7 +314,7 @@ impl<'a> ReferenceState<'a> {
             };
             defaulted(reading, feature)
         });
-        let readings = with_derived(view, readings.collect(), request_values);
+        let readings = with_derived(view, readings.collect(), request_values, is_edge_rounded);
         // Results that depend only on request values are not subject to the maximum age.
         let readings = readings.into_iter().enumerate();
         let readings = readings.map(|(result, reading)| aged(reading, derived::depends_on(view, result, &is_aged)));
@@ -393,9 +393,10 @@ fn with_derived(
     view: &ViewPlan,
     mut readings: Vec<FeatureReading>,
     request_values: &[TypedRequestValue],
+    is_time_rounded: bool,
 ) -> Vec<FeatureReading> {
     for derived in &view.derived {
-        readings.push(derived::answer(view, derived, &readings, request_values));
+        readings.push(derived::answer(view, derived, &readings, request_values, is_time_rounded));
     }
     readings
 }

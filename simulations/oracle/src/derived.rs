@@ -3,7 +3,7 @@
 //! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
 //! A formula over lists has that status even with a value. A full histogram overflows only for counts that it lacks.
 
-use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::expression::{Expression, ExpressionLiteral, ValueType};
 use featuregrid_protocol::plan::FeaturePlan;
 use featuregrid_protocol::plan::{DerivedFeature, Operator, ViewPlan};
 use featuregrid_protocol::request::TypedRequestValue;
@@ -19,7 +19,16 @@ pub(crate) fn answer(
     derived: &DerivedFeature,
     readings: &[FeatureReading],
     sent: &[TypedRequestValue],
+    is_time_rounded: bool,
 ) -> FeatureReading {
+    let flags_of = |result: usize| {
+        let FeatureReading { rounded, inexact_input, partial_coverage, .. } = readings[result];
+        let flags = [(rounded || is_time_rounded, 1), (inexact_input, 2), (partial_coverage, 4)];
+        let sum = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, number)| number).sum();
+        Expression::literal(ExpressionLiteral::Number(sum), ValueType::Int)
+    };
+    let derived = &DerivedFeature { formula: derived.formula.replacing_flags(&flags_of), ..derived.clone() };
+
     // Inputs are numbered with the view's results first, then the request values.
     let results = view.features.len() + view.derived.len();
     let named = derived.formula.inputs();

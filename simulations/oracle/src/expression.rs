@@ -12,7 +12,7 @@ mod text;
 use std::cmp::Ordering;
 
 use featuregrid_protocol::expression::{
-    self, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
+    DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
 };
 use featuregrid_protocol::time::{Timestamp, zone};
 use featuregrid_protocol::value;
@@ -184,7 +184,8 @@ fn apply(
     if values.contains(&ReferenceValue::Bad) {
         return if hides_bad { ReferenceValue::Null } else { ReferenceValue::Bad };
     }
-    let fails_as_null = *function == ExpressionFunction::Capture || of == ValueType::Timestamp;
+    let fails_as_null = matches!(function, ExpressionFunction::Capture | ExpressionFunction::CaptureCharacters)
+        || of == ValueType::Timestamp;
     computed(function, &values, types, of).unwrap_or(if fails_as_null {
         ReferenceValue::Null
     } else {
@@ -228,17 +229,25 @@ fn computed(
         (ExpressionFunction::EndsWith, [ReferenceValue::Text(text), ReferenceValue::Text(part)]) => {
             truth(occurrences(text, part).any(|at| at + part.len() == text.len()))
         }
-        (ExpressionFunction::Matches, [ReferenceValue::Text(text), ReferenceValue::Text(pattern)]) => {
-            truth(expression::pattern(pattern).ok()?.find(text.as_bytes()).is_some())
-        }
-        (ExpressionFunction::Capture, [ReferenceValue::Text(text), ReferenceValue::Text(pattern)]) => {
-            let group = expression::pattern(pattern).ok()?.captures(text.as_bytes())?.get(1)?;
+        (
+            ExpressionFunction::Matches | ExpressionFunction::MatchesCharacters,
+            [ReferenceValue::Text(text), ReferenceValue::Text(pattern)],
+        ) => truth(function.pattern_unit().compile(pattern).ok()?.find(text.as_bytes()).is_some()),
+        (
+            ExpressionFunction::Capture | ExpressionFunction::CaptureCharacters,
+            [ReferenceValue::Text(text), ReferenceValue::Text(pattern)],
+        ) => {
+            let group = function.pattern_unit().compile(pattern).ok()?.captures(text.as_bytes())?.get(1)?;
             let is_whole = text.is_char_boundary(group.start()) && text.is_char_boundary(group.end());
             is_whole.then(|| ReferenceValue::Text(text[group.range()].into()))
         }
-        (ExpressionFunction::Substring | ExpressionFunction::Replace | ExpressionFunction::ReplaceMatches, _) => {
-            text::edit(function, values).map(ReferenceValue::Text)
-        }
+        (
+            ExpressionFunction::Substring
+            | ExpressionFunction::Truncate
+            | ExpressionFunction::Replace
+            | ExpressionFunction::ReplaceMatches,
+            _,
+        ) => text::edit(function, values).map(ReferenceValue::Text),
         (ExpressionFunction::Hash(below), [ReferenceValue::Text(text)]) => {
             Some(ReferenceValue::Number(i128::from(xxh3_64(text.as_bytes())) % i128::from(*below)))
         }

@@ -87,8 +87,12 @@ pub(crate) struct FeatureQuery {
 
 /// Evaluates the feature over the inputs in its window.
 pub(crate) fn answer(query: &FeatureQuery, mut inputs: Vec<OrderedInput>) -> FeatureReading {
-    let is_bad = |(.., input): &OrderedInput| *input == ReferenceInput::Bad;
+    let is_bad = |(.., input): &OrderedInput| matches!(input, ReferenceInput::Bad | ReferenceInput::Uncertain);
     let inexact_input = inputs.iter().chain(&query.baseline.1).any(is_bad);
+    // An uncertain row is not counted, but the entity was active at its time.
+    if matches!(query.operator, Operator::Count | Operator::Rate) || query.window.last_n().is_some() {
+        inputs.retain(|(.., input)| *input != ReferenceInput::Uncertain);
+    }
     count(&mut inputs, query.window);
     let (value, status) = apply_operator(query, &inputs);
     let partial_coverage = query.partial_coverage;
@@ -118,7 +122,7 @@ fn apply_operator(query: &FeatureQuery, rows: &[OrderedInput]) -> (Value, ValueS
     }
     let item = |(.., input): &'_ OrderedInput| match input {
         ReferenceInput::Value(item) | ReferenceInput::Ranked(_, item) => Some(item.clone()),
-        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Bad => None,
+        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Bad | ReferenceInput::Uncertain => None,
     };
     let items: Vec<ReferenceItem> = rows.iter().filter_map(item).collect();
     match query.operator {
@@ -264,7 +268,11 @@ fn weighted_baseline(query: &FeatureQuery) -> Vec<(BigUint, i64)> {
     let weight = |ts| decay.map_or(BigUint::from(1u8), |decay| decay::decayed_weight(decay, end, ts));
     let numbers = inputs.into_iter().filter_map(|(ts, _, input)| match input {
         ReferenceInput::Value(item) => Some((weight(ts), item.number())),
-        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Ranked(..) | ReferenceInput::Bad => None,
+        ReferenceInput::Counted
+        | ReferenceInput::Wide(_)
+        | ReferenceInput::Ranked(..)
+        | ReferenceInput::Bad
+        | ReferenceInput::Uncertain => None,
     });
     numbers.collect()
 }

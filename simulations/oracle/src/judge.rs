@@ -2,10 +2,13 @@
 //! maximum event time.
 
 use featuregrid_protocol::erasure::ErasureKey;
-use featuregrid_protocol::expression::Expression;
+use featuregrid_protocol::expression::{Expression, FailureTest};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::{ColumnId, Offset, PartitionId, ViewId};
-use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ReadingVersion, UndatedPolicy, ViewPlan};
+use featuregrid_protocol::plan::{
+    JoinKey, LatenessClock, Measure, MeasureType, Plan, ReadingVersion, UndatedPolicy, ViewPlan,
+};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{key, limits};
 
@@ -87,22 +90,22 @@ pub(crate) enum ReferenceInput {
     Wide(i128),
     /// Rank and value.
     Ranked(i64, ReferenceItem),
-    /// Not a finite number of the domain, or a text that is too long.
+    /// Not a finite number of the domain, a text that is too long, or an event whose filter is undecided.
     Bad,
+    /// A row of the view, although the view's filter is undecided.
+    Uncertain,
 }
 
 impl ReferenceInput {
     /// Converts the result of a measure's expression; `None` if it is null.
-    fn of(value: ReferenceValue) -> Option<Self> {
+    fn of(value: ReferenceValue, text_bytes_max: usize) -> Option<Self> {
         match value {
             ReferenceValue::Null => None,
             ReferenceValue::Number(number) => {
                 Some(i64::try_from(number).map_or(Self::Bad, |it| Self::Value(ReferenceItem::Number(it))))
             }
             ReferenceValue::Bool(truth) => Some(Self::Value(ReferenceItem::Bool(truth))),
-            ReferenceValue::Text(text) if text.len() <= limits::TEXT_BYTES_MAX => {
-                Some(Self::Value(ReferenceItem::Text(text)))
-            }
+            ReferenceValue::Text(text) if text.len() <= text_bytes_max => Some(Self::Value(ReferenceItem::Text(text))),
             ReferenceValue::Text(_) | ReferenceValue::Bad => Some(Self::Bad),
             ReferenceValue::Timestamp(at) => Some(Self::Value(ReferenceItem::Timestamp(at))),
             ReferenceValue::List(fields) => Some(Self::record(fields)),
@@ -116,7 +119,7 @@ impl ReferenceInput {
     fn record(fields: Vec<ReferenceValue>) -> Self {
         let mut items = Vec::new();
         for field in fields {
-            items.push(match Self::of(field) {
+            items.push(match Self::of(field, limits::TEXT_BYTES_MAX) {
                 None => None,
                 Some(Self::Value(item)) => Some(item),
                 Some(_) => return Self::Bad,
@@ -128,13 +131,13 @@ impl ReferenceInput {
     fn wide(value: ReferenceValue) -> Option<Self> {
         match value {
             ReferenceValue::Number(number) => Some(wide::within_digits(&number.into()).map_or(Self::Bad, Self::Wide)),
-            absent => Self::of(absent),
+            absent => Self::of(absent, 0),
         }
     }
 
     /// `None` if rank or value is null.
-    fn ranked(rank: ReferenceValue, value: ReferenceValue) -> Option<Self> {
-        Some(match (Self::of(rank)?, Self::of(value)?) {
+    fn ranked(rank: ReferenceValue, value: ReferenceValue, text_bytes_max: usize) -> Option<Self> {
+        Some(match (Self::of(rank, 0)?, Self::of(value, text_bytes_max)?) {
             (Self::Value(ReferenceItem::Number(rank)), Self::Value(value)) => Self::Ranked(rank, value),
             _ => Self::Bad,
         })
@@ -207,7 +210,7 @@ pub(crate) fn classify(
         // An id outside the rows identifies a row together with its number.
         let id = id.map(|id| id.map(|id| (id, is_id_shared.then_some(number))));
         for view in plan.views.iter().filter(|view| view.source == partition.source()) {
-            match row(view, &fields, ts, at, &id) {
+            match row(view, &fields, ts, at, &id, source.level) {
                 Ok(None) => {}
                 Ok(Some(row)) => views.push((view.id, Some(row))),
                 Err(ReferenceTypeError) => views.push((view.id, None)),
@@ -231,12 +234,18 @@ fn row(
     ts: Timestamp,
     at: ReferencePlace,
     id: &Result<Option<ReferenceId>, ReferenceTypeError>,
+    level: FormatLevel,
 ) -> Result<Option<ReferenceKeyedRow>, ReferenceTypeError> {
     let holds = |filter: &Option<Expression>| match filter {
         None => Ok(true),
         Some(filter) => Ok(fields.evaluate(filter, ts)? == ReferenceValue::Bool(true)),
     };
-    if !holds(&view.filter)? {
+    let flags_filters = level >= FormatLevel::UNDECIDED_FILTERS;
+    let is_undecided = |filter: &Option<Expression>| {
+        flags_filters && filter.as_ref().is_some_and(|filter| is_undecided(filter, fields, ts))
+    };
+    let is_uncertain = is_undecided(&view.filter);
+    if !holds(&view.filter)? && !is_uncertain {
         return Ok(None);
     }
     let mut parts = Vec::new();
@@ -263,7 +272,10 @@ fn row(
         let is_included = holds(&measure.filter);
         if let (Some(filter), Err(ReferenceTypeError)) = (&measure.filter, is_included) {
             fields.evaluate_ignoring(filter, ts)?;
-            measures.extend(measure.value.as_ref().map(|_| (measure.id, ReferenceInput::Bad)));
+            measures.extend((flags_filters || measure.value.is_some()).then_some((measure.id, ReferenceInput::Bad)));
+        }
+        if is_undecided(&measure.filter) {
+            measures.push((measure.id, ReferenceInput::Bad));
         }
         if is_included != Ok(true) {
             continue;
@@ -273,9 +285,12 @@ fn row(
             (Some((value, MeasureType::WideDecimals(_))), _) => {
                 ReferenceInput::wide(fields.evaluate_ignoring(value, ts)?)
             }
-            (Some((value, _)), None) => ReferenceInput::of(fields.evaluate_ignoring(value, ts)?),
+            (Some((value, _)), None) => {
+                ReferenceInput::of(fields.evaluate_ignoring(value, ts)?, measure.text_bytes_max())
+            }
             (Some((value, _)), Some(rank)) => {
-                ReferenceInput::ranked(fields.evaluate_ignoring(rank, ts)?, fields.evaluate_ignoring(value, ts)?)
+                let [rank, value] = [fields.evaluate_ignoring(rank, ts)?, fields.evaluate_ignoring(value, ts)?];
+                ReferenceInput::ranked(rank, value, measure.text_bytes_max())
             }
         };
         let has_wrong_type = |expression| fields.evaluate(expression, ts).is_err();
@@ -286,8 +301,26 @@ fn row(
         };
         measures.extend(input.map(|input| (measure.id, input)));
     }
+    if is_uncertain {
+        for (id, input) in &mut measures {
+            let is_all_rows =
+                |measure: &Measure| measure.id == *id && measure.filter.is_none() && measure.value.is_none();
+            *input =
+                if view.measures.iter().any(is_all_rows) { ReferenceInput::Uncertain } else { ReferenceInput::Bad };
+        }
+    }
     Ok(Some(ReferenceKeyedRow {
         key,
         row: ReferenceRow { ts, at, id, measures, backfill: None, known_as: (view.ids(), ts), is_erased: false },
     }))
+}
+
+/// Whether a filter whose fields have the right types is null because a part of it has failed.
+fn is_undecided(filter: &Expression, fields: &ReferenceFields<'_>, ts: Timestamp) -> bool {
+    let has_failed = |test: &FailureTest| match test {
+        FailureTest::IsBad(value) => fields.evaluate(value, ts) == Ok(ReferenceValue::Bad),
+        FailureTest::IsTrue(sign) => fields.evaluate(sign, ts) == Ok(ReferenceValue::Bool(true)),
+    };
+    matches!(fields.evaluate(filter, ts), Ok(ReferenceValue::Null | ReferenceValue::Bad))
+        && filter.failure_tests().iter().any(has_failed)
 }

@@ -16,7 +16,7 @@ pub(crate) fn candidates(operator: Operator, rows: &[OrderedInput]) -> Vec<(Time
     let ranked = rows.iter().filter_map(|(ts, _, input)| match input {
         ReferenceInput::Value(item) => Some((0, *ts, item)),
         ReferenceInput::Ranked(rank, item) => Some((*rank, *ts, item)),
-        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Bad => None,
+        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Bad | ReferenceInput::Uncertain => None,
     });
     let mut ranked: Vec<_> = ranked.collect();
     // The sort is stable, so ties stay in the total order.

@@ -130,6 +130,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         undated: UndatedPolicy::default(),
         level: Default::default(),
         dedup_window: None,
+        push: featuregrid_protocol::plan::PushPlan::default(),
         past: Default::default(),
         kind: SourceKind::Events,
     }

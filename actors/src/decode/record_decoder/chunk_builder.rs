@@ -20,7 +20,7 @@ use crate::decode::DecodedChunk;
 use crate::decode::absence::AbsenceTally;
 use crate::decode::fault::{FaultKind, FieldFaults};
 use crate::decode::field::DecodedField;
-use crate::decode::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
+use crate::decode::project::{ProjectionInput, ProjectionOutcome, UndecidedRecords, ViewProjector, WrongType};
 use crate::decode::record::{DeadReason, ParsedRecord, RecordOutcome};
 use crate::decode::record_reader::source_of;
 use crate::decode::rounding::RoundingTally;
@@ -214,6 +214,7 @@ impl ChunkBuilder {
             number_row(input, row);
         }
 
+        let undecided = UndecidedRecords::of(source, event.log_timestamp);
         let mut accepted = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
@@ -224,7 +225,7 @@ impl ChunkBuilder {
             {
                 continue;
             }
-            match projector.project(input, &mut self.open.rows, &mut self.faults) {
+            match projector.project(input, undecided, &mut self.open.rows, &mut self.faults) {
                 ProjectionOutcome::Unmatched => {}
                 ProjectionOutcome::Row => {
                     counters.rows += 1;

@@ -34,7 +34,7 @@ use crate::decode::fault::FieldFaults;
 use crate::decode::field::DecodedField;
 use crate::decode::headers::RecordHeaders;
 use crate::decode::placeholder::UNAVAILABLE;
-use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector};
+use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector, UndecidedRecords};
 use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 use crate::decode::record_reader::RecordReader;
 
@@ -294,9 +294,10 @@ impl ChangeClassifier<'_> {
         };
         let place = RowPlace::of_row(new.offset, RowPlace::RETRACTION);
         let input = ProjectionInput { source, fields: &fields, ts, place, id: Ok(None) };
+        let undecided = UndecidedRecords::of(source, load_time);
         let faults = &mut FieldFaults::default();
         for (projector, counters) in self.chunk.projectors.iter_mut().zip(&mut self.chunk.open.views) {
-            let outcome = projector.project(&input, &mut self.chunk.open.rows, faults);
+            let outcome = projector.project(&input, undecided, &mut self.chunk.open.rows, faults);
             counters.rows += u64::from(outcome == ProjectionOutcome::Row);
         }
     }

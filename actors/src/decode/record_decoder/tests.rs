@@ -27,7 +27,15 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         keys: vec![(name.to_owned(), JoinKey::Field(key))],
         filter,
         measures: vec![
-            Measure { id: ColumnId(1), filter: None, value: None, rank: None, exact_up_to: None, marks: None },
+            Measure {
+                id: ColumnId(1),
+                filter: None,
+                value: None,
+                rank: None,
+                exact_up_to: None,
+                text_limit: None,
+                marks: None,
+            },
             Measure {
                 id: ColumnId(2),
                 filter: None,
@@ -37,6 +45,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
                 )),
                 rank: None,
                 exact_up_to: None,
+                text_limit: None,
                 marks: None,
             },
         ]
@@ -84,6 +93,7 @@ fn plan() -> Arc<Plan> {
             undated: UndatedPolicy::default(),
             level: Default::default(),
             dedup_window: None,
+            push: featuregrid_protocol::plan::PushPlan::default(),
             past: Default::default(),
             kind: SourceKind::Events,
         }]

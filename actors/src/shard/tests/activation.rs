@@ -131,8 +131,15 @@ fn changed_row_filter_discards_all_pages() {
     assert!(shard.statistics().entities() > 0);
     let rows = shard.statistics().rows(super::support::VIEW);
     let mut other = new.as_ref().clone();
-    other.views[0].measures[0] =
-        Measure { id: ColumnId(900), filter: None, value: None, rank: None, exact_up_to: None, marks: None };
+    other.views[0].measures[0] = Measure {
+        id: ColumnId(900),
+        filter: None,
+        value: None,
+        rank: None,
+        exact_up_to: None,
+        text_limit: None,
+        marks: None,
+    };
     other.views[0].measures[2].value =
         Some((Expression::input(0, ValueType::Decimal(2)), MeasureType::Numbers(NumericDomain::Decimal(2))));
     assert!(shard.switch(Arc::new(other), &far()).is_empty());

@@ -188,7 +188,7 @@ proptest! {
         let number = measures().remove(3);
         let measure = |((has_value, _), id): (&(bool, AccumulatorSet), u64)| {
             let value = number.value.clone().filter(|_| *has_value);
-            Measure { id: ColumnId(id), filter: None, value, rank: None, exact_up_to: None, marks: None }
+            Measure { id: ColumnId(id), filter: None, value, rank: None, exact_up_to: None, text_limit: None, marks: None }
         };
         let measures: Vec<Measure> = specs.iter().zip(0..).map(measure).collect();
         let column = |(measure, (_, keeps)): (usize, &(bool, AccumulatorSet))| ColumnPlan { measure, accumulators: *keeps, since: ControlIndex(0) };

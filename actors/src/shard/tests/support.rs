@@ -65,6 +65,7 @@ pub(super) fn measures() -> Vec<Measure> {
             value,
             rank: None,
             exact_up_to: None,
+            text_limit: None,
             marks: None,
         })
         .collect()
@@ -88,6 +89,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         undated: UndatedPolicy::default(),
         level: Default::default(),
         dedup_window: None,
+        push: featuregrid_protocol::plan::PushPlan::default(),
         past: Default::default(),
         kind: SourceKind::Events,
     }

@@ -39,7 +39,7 @@ An entity stores a *tile* for each interval that contains events (see [Tiles](#t
 share this state: `mean` next to `sum` needs no more memory. The sizes hold for `n` and `k` of 3, a window as
 `baseline`, counts of 32 bits and sums of 64 bits. Tiles grow for larger numbers, so sums do not overflow. Tiles of
 numbers also count the invalid ones. Lists, distinct values, distributions and counts per value have a size limit that
-depends only on the events; each stored text adds up to 128 bytes.
+depends only on the events; each stored text adds up to `max_text_bytes`.
 
 | state | how two tiles are merged |
 |---|---|

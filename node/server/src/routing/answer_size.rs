@@ -42,8 +42,12 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
 /// An upper bound of [`Value::variable_bytes`]; 0 for numbers and booleans.
 pub(crate) fn variable_bytes_max(plan: &Plan, view: usize, result: usize) -> usize {
     // A view's aggregates (`features`) are numbered before its other results.
-    let is_aggregate = plan.views.get(view).is_some_and(|view| result < view.features.len());
-    let text_bytes = if is_aggregate { TEXT_BYTES_MAX } else { TABLE_TEXT_BYTES_MAX };
+    let of_aggregate = plan.views.get(view).and_then(|view| {
+        let feature = view.features.get(result)?;
+        let measure = &view.measures[view.ladders[feature.ladder].columns[feature.column].measure];
+        Some(measure.text_limit.map_or(TEXT_BYTES_MAX, usize::from))
+    });
+    let text_bytes = of_aggregate.unwrap_or(TABLE_TEXT_BYTES_MAX);
     let content = match plan.reads().readable(view).result_type(result) {
         ResultType::Scalar(ValueType::Text) => text_bytes,
         // These types need a `Value`, but no variable content. A vector's numbers are counted in the fixed part.
@@ -52,12 +56,18 @@ pub(crate) fn variable_bytes_max(plan: &Plan, view: usize, result: usize) -> usi
         ResultType::List(list) | ResultType::Counts(list) => {
             let item_text_bytes = match list.item {
                 ValueType::Text if list.is_native => text_bytes,
-                // The list comes from one of the older list operators, so the limit for aggregates applies.
-                ValueType::Text => TEXT_BYTES_MAX,
+                // The list comes from an aggregate, possibly through a joined view.
+                ValueType::Text => of_aggregate.unwrap_or_else(|| longest_aggregated_text(plan, view)),
                 _ => 0,
             };
             usize::from(list.max) * (size_of::<(Value, u64)>() + item_text_bytes)
         }
     };
     size_of::<Value>() + content
+}
+
+/// The highest limit on texts among the aggregates that a joined view may pass on.
+fn longest_aggregated_text(plan: &Plan, view: usize) -> usize {
+    let measures = plan.reads().stored_views(view).flat_map(|view| view.measures.iter());
+    measures.filter_map(|measure| measure.text_limit).max().map_or(TEXT_BYTES_MAX, usize::from)
 }

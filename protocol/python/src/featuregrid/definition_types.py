@@ -13,6 +13,7 @@ Duration: TypeAlias = str | timedelta
 
 
 class DefinitionsDict(TypedDict, total=False):
+    version: Literal[1, 2]
     project: str
     owner: str
     variables: list[str] | dict[str, str | SupportsFloat | bool | None]
@@ -40,7 +41,7 @@ class SourceDict(TypedDict, total=False):
     fields: Required[dict[str, str | list[str | SupportsIndex] | FieldDict]]
     reading: Literal[1, 2]
     row_key: list[str]
-    keep_before: bool
+    keep_before: bool | Literal["auto"]
     delete_if: str
     event_timestamp: Required[str | list[str | SupportsIndex] | EventTimestampDict]
     event_id: str | list[str | SupportsIndex] | EventIdDict
@@ -53,6 +54,8 @@ class SourceDict(TypedDict, total=False):
     late_policy: Literal["dead_letter", "side_output", "drop"]
     undated: Literal["accept", "reject"]
     nulls: list[str | SupportsFloat | None]
+    push_returns: Literal["matching", "all"]
+    patterns: Literal["bytes", "characters"]
     description: str
     owner: str
     tags: dict[str, str | SupportsFloat | bool] | list[str]
@@ -146,6 +149,7 @@ DerivedSourceDict = TypedDict(
         "every": 'Duration',
         "with": 'Required[dict[str, str | LookupDict]]',
         "fields": 'Required[dict[str, str | DerivedFieldDict]]',
+        "patterns": 'Literal["bytes", "characters"]',
         "description": 'str',
         "owner": 'str',
         "tags": 'dict[str, str | SupportsFloat | bool] | list[str]',
@@ -177,6 +181,8 @@ class ViewDict(TypedDict, total=False):
     request: dict[str, str | ListTypeDict]
     derived: dict[str, str | DerivedDict]
     missing: Literal["not_found", "empty"]
+    max_text_bytes: SupportsIndex | Literal["auto"]
+    patterns: Literal["bytes", "characters"]
     description: str
     owner: str
     tags: dict[str, str | SupportsFloat | bool] | list[str]
@@ -238,6 +244,7 @@ class FeatureDict(TypedDict, total=False):
     exclude_current: bool
     offset: Duration
     default: SupportsFloat | str | bool
+    max_text_bytes: SupportsIndex | Literal["auto"]
     description: str
     owner: str
     tags: dict[str, str | SupportsFloat | bool] | list[str]
@@ -298,7 +305,7 @@ class TableDict(TypedDict, total=False):
     files: TableFilesDict
     format: Literal["json", "avro", "protobuf", "text"] | FormatDict | Literal["csv", "parquet"]
     fields: Required[dict[str, str | list[str | SupportsIndex] | FieldDict]]
-    keep_before: bool
+    keep_before: bool | Literal["auto"]
     delete_if: str
     timestamp: str | list[str | SupportsIndex] | EventTimestampDict
     delay: Duration
@@ -310,6 +317,7 @@ class TableDict(TypedDict, total=False):
     max_rejected: SupportsFloat | str
     keep: Duration
     nulls: list[str | SupportsFloat | None]
+    patterns: Literal["bytes", "characters"]
     description: str
     owner: str
     tags: dict[str, str | SupportsFloat | bool] | list[str]
@@ -327,6 +335,7 @@ class JoinedViewDict(TypedDict, total=False):
     joins: Required[dict[str, str | JoinDict]]
     request: dict[str, str | ListTypeDict]
     derived: Required[dict[str, str | DerivedDict]]
+    patterns: Literal["bytes", "characters"]
     description: str
     owner: str
     tags: dict[str, str | SupportsFloat | bool] | list[str]
@@ -365,6 +374,7 @@ SinkDict = TypedDict(
         "http": 'SinkHttpDict',
         "redis": 'SinkRedisDict',
         "parquet": 'SinkParquetDict',
+        "patterns": 'Literal["bytes", "characters"]',
         "description": 'str',
         "owner": 'str',
         "tags": 'dict[str, str | SupportsFloat | bool] | list[str]',

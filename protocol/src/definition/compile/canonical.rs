@@ -46,7 +46,7 @@ pub(super) fn rows(
 /// The id of a measure of a view with these `rows`.
 pub(super) fn column_id(
     rows: &str,
-    Measure { filter, value, rank, exact_up_to, .. }: &Measure,
+    Measure { filter, value, rank, exact_up_to, text_limit, .. }: &Measure,
     fields: &FieldResolver<'_>,
 ) -> ColumnId {
     let value = match value {
@@ -55,8 +55,9 @@ pub(super) fn column_id(
     };
     let rank = rank.as_ref().map_or_else(String::new, |order| format!(" by {}", expression_text(order, fields)));
     let exact = exact_up_to.map_or_else(String::new, |most| format!(" exact up to {most}"));
+    let texts = text_limit.map_or_else(String::new, |most| format!(" texts up to {most}"));
     ColumnId(xxh3_64(
-        format!("{rows} where {} value {value}{rank}{exact}", condition(filter.as_ref(), fields)).as_bytes(),
+        format!("{rows} where {} value {value}{rank}{exact}{texts}", condition(filter.as_ref(), fields)).as_bytes(),
     ))
 }
 

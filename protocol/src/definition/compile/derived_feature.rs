@@ -343,4 +343,8 @@ impl NameResolver for DerivedResolver<'_> {
     fn has_as_of(&self) -> bool {
         self.view.is_joined
     }
+
+    fn has_flags(&self) -> bool {
+        true
+    }
 }

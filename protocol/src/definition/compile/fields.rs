@@ -106,6 +106,11 @@ impl<'d> FieldResolver<'d> {
         }
     }
 
+    /// The valid computed fields.
+    pub(super) fn computed_fields(&self) -> Vec<(String, Expression)> {
+        self.computed.iter().filter_map(|(name, value)| Some(((*name).to_owned(), value.clone()?))).collect()
+    }
+
     pub(super) fn contains(&self, name: &str) -> bool {
         self.by_name.contains_key(name) || self.computed.contains_key(name)
     }

@@ -257,7 +257,7 @@ impl ResolvedView {
     /// Whether the view has sequences, long lists or a custom `exact_up_to`.
     pub(super) fn has_large_tiles(&self) -> bool {
         let is_long = |result| self.needs(result).rows().iter().any(|n| *n > limits::SHORT_LIST_ITEMS_MAX);
-        self.measures.iter().any(|measure| measure.exact_up_to.is_some())
+        self.measures.iter().any(|measure| measure.exact_up_to.is_some() || measure.text_limit.is_some())
             || self.results.iter().any(|result| result.field.is_some() || is_long(result))
     }
 
@@ -534,7 +534,12 @@ fn check_entity_bytes(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, 
             format!("{} tiles of {} bytes{rows}", page.tiles(), page.tile_bytes)
         };
         let pages: Vec<String> = largest.pages.iter().map(of_page).collect();
-        let lower = if view.has_large_tiles() { "a lower `n` or `exact_up_to`, fewer fields, " } else { "" };
+        let has_long_texts = view.measures.iter().any(|measure| measure.text_limit.is_some());
+        let lower = match view.has_large_tiles() {
+            true if has_long_texts => "a lower `max_text_bytes`, `n` or `exact_up_to`, fewer fields, ",
+            true => "a lower `n` or `exact_up_to`, fewer fields, ",
+            false => "",
+        };
         let message = format!(
             "an entity of this view could have {} bytes ({}, and its latest events); the limit is {}: use {lower}larger hops, shorter windows or a smaller `slack`, or move some features to another view",
             largest.bytes(),

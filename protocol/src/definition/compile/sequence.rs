@@ -6,7 +6,7 @@ use crate::definition::draft::FeatureDraft;
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
-use crate::expression::{Expression, NameResolver as _, SyntaxKind, SyntaxTree, TypeClass, ValueType};
+use crate::expression::{Expression, NameResolver as _, PatternUnit, SyntaxKind, SyntaxTree, TypeClass, ValueType};
 use crate::plan::{Operator, OperatorArgument, SequenceField};
 
 /// The name that selects the event's time, unless the source has a field of this name.
@@ -57,6 +57,7 @@ fn field_value(
         return source.resolve(name, None, errors);
     }
 
-    let tree = SyntaxTree { at: name.at, shape: SyntaxKind::Name(name.value.clone()) };
+    let tree =
+        SyntaxTree { at: name.at, shape: SyntaxKind::Name(name.value.clone()), patterns: PatternUnit::default() };
     view::value(operator, OperatorArgument::Any, &tree, source, errors).map(|(value, _)| value)
 }

@@ -179,7 +179,7 @@ fn size_problem(count: usize, bytes: usize) -> Option<String> {
 }
 
 fn measure(id: ColumnId) -> Measure {
-    Measure { id, filter: None, value: None, rank: None, exact_up_to: None, marks: None }
+    Measure { id, filter: None, value: None, rank: None, exact_up_to: None, text_limit: None, marks: None }
 }
 
 /// The only ladder of a table. Rows never expire, as in a lifetime window.

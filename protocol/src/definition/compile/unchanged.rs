@@ -85,7 +85,15 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     // `reading` is the version of the parsing rules. A change also alters the timestamp field, which is not reported
     // again.
     let is_same_reading = draft.reading.value == before.reading;
-    require_unchanged(draft.reading.at, "reading", &before.reading.name(), is_same_reading, errors);
+    if !is_same_reading {
+        // The new value may come from the file's `version`, so the advice names the key.
+        let was = before.reading.name();
+        let advice = format!("write `reading: {was}` in source {}, or start a new cluster", quoted(&before.name));
+        let message = format!(
+            "`reading` is {was} in the running cluster and cannot change, because its state depends on it; {advice}"
+        );
+        errors.add(draft.reading.at, message);
+    }
     if is_same_reading && let Some(time) = &draft.event_timestamp {
         let was = before.event_timestamp.location() + &before.event_timestamp.rules.settings();
         require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);

@@ -32,8 +32,15 @@ use crate::time::{Span, Timestamp};
 const COMPUTED_SCALE_MAX: u8 = 9;
 
 /// The measure that counts all rows of a view. The id is a placeholder, because the real one depends on the view.
-const ALL_ROWS: Measure =
-    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, marks: None };
+const ALL_ROWS: Measure = Measure {
+    id: ColumnId(0),
+    filter: None,
+    value: None,
+    rank: None,
+    exact_up_to: None,
+    text_limit: None,
+    marks: None,
+};
 
 /// A view, ready to be planned.
 #[derive(Clone)]
@@ -78,7 +85,7 @@ pub(super) fn resolve(
     let keys = view.entity.as_ref().and_then(|entity| keys(draft, &owner, entity, fields, errors));
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
     let features: Vec<_> =
-        view.features.iter().map(|feature| (feature, resolve_feature(feature, fields, errors))).collect();
+        view.features.iter().map(|feature| (feature, resolve_feature(view, feature, fields, errors))).collect();
     check_names(view, errors);
     let derived = derived_feature::resolve(view, result_types(&features), errors);
     let request = request(draft, view, errors);
@@ -303,6 +310,7 @@ impl ResolvedFeature {
 
 /// Resolves the operator, the measure and the default of a feature.
 fn resolve_feature(
+    view: &ViewDraft,
     feature: &FeatureDraft,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
@@ -325,7 +333,8 @@ fn resolve_feature(
         Some(tree) => Some(self::value(*operator, OperatorArgument::Number, tree, fields, errors)?.0),
     };
 
-    let measure = Measure { value, rank, exact_up_to: feature.exact_up_to, ..ALL_ROWS };
+    let mut measure = Measure { value, rank, exact_up_to: feature.exact_up_to, ..ALL_ROWS };
+    measure.text_limit = text_limit(view, feature, *operator, &measure, errors);
     let default = match &feature.default {
         None => None,
         Some(word) if !record.fields.is_empty() => {
@@ -339,6 +348,30 @@ fn resolve_feature(
         fields: record.fields,
         default,
     })
+}
+
+/// The feature's `max_text_bytes`, or else its view's, if that differs from the default and the feature keeps texts.
+fn text_limit(
+    view: &ViewDraft,
+    feature: &FeatureDraft,
+    operator: Operator,
+    measure: &Measure,
+    errors: &mut ErrorCollector,
+) -> Option<u16> {
+    if measure.items() != MeasureType::Texts {
+        let why = if feature.fields.is_empty() {
+            "this feature keeps no texts; remove it".to_owned()
+        } else {
+            let most = limits::TEXT_BYTES_MAX;
+            format!("the texts in a list of fields have at most {most} bytes; use a field with truncate(TEXT, {most})")
+        };
+        return reject(errors, feature.text_limit?.at, format!("`max_text_bytes`: {why}"));
+    }
+
+    let limit = feature.text_limit.map(|limit| limit.value).or(view.text_limit)?;
+    let needs =
+        feature.results.iter().map(|result| operator.accumulators_for_window(MeasureType::Texts, result.window));
+    limit.bytes(needs, measure.exact_limits())
 }
 
 /// Parses a default, which must have the feature's result type.

@@ -11,7 +11,7 @@ pub(super) fn is_wide(expression: &Expression, is_wide_input: &dyn Fn(usize) -> 
     match &expression.kind {
         _ if expression.of.scale().is_none() => false,
         ExpressionKind::Input(input) => is_wide_input(*input),
-        ExpressionKind::Call(ExpressionFunction::Bucketize, _)
+        ExpressionKind::Call(ExpressionFunction::Bucketize | ExpressionFunction::Flags, _)
         | ExpressionKind::EventTime
         | ExpressionKind::Literal(_) => false,
         ExpressionKind::Call(_, arguments) => arguments.iter().any(|argument| is_wide(argument, is_wide_input)),

@@ -7,13 +7,14 @@ use std::ops::RangeInclusive;
 
 use super::joined::{self, JoinDraft};
 use super::{SourceDraft, SourceKindDraft, joined_expression};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::{SectionKeys, YamlSection, check_name, duration, reject, truth, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::expression::SyntaxTree;
 use crate::format_level::FormatLevel;
 use crate::limits::{FIELDS_MAX, LOOKUP_WAIT_MAX, LOOKUPS_MAX};
-use crate::plan::{LatePolicy, LatenessClock, ReadingVersion, UndatedPolicy};
+use crate::plan::{LatePolicy, LatenessClock, PushReturns, ReadingVersion, UndatedPolicy};
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
@@ -21,7 +22,7 @@ const INHERITED: &str =
     "belongs to the parent, which `from` names; a source with lookups has only `from`, `every`, `with` and `fields`";
 
 pub(super) const DERIVED_SOURCE: SectionKeys = SectionKeys {
-    known: with_metadata!["from", "every", "with", "fields"],
+    known: with_metadata!["from", "every", "with", "fields", "patterns"],
     unsupported: &[
         ("kafka", INHERITED),
         ("format", INHERITED),
@@ -77,7 +78,7 @@ pub(in crate::definition) struct ComputedFieldDraft {
 pub(super) fn read(
     name: LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SourceDraft> {
     let at = name.at;
@@ -109,6 +110,7 @@ pub(super) fn read(
         max_skew: unset,
         slack: unset,
         dedup_window: None,
+        push_returns: PushReturns::default(),
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default_of(ReadingVersion::default()),
@@ -116,7 +118,7 @@ pub(super) fn read(
     })
 }
 
-fn lookups(source: &YamlSection<'_>, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<LookupDraft>> {
+fn lookups(source: &YamlSection<'_>, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<Vec<LookupDraft>> {
     let node = source.require("with", "with: { merchant: merchants }", errors)?;
     let what = source.label("with");
     let entries = YamlSection::open(node, node.at, &what, errors)?.entries;
@@ -146,7 +148,7 @@ fn backdate(node: &YamlNode, errors: &mut ErrorCollector) -> Option<bool> {
 
 fn fields(
     source: &YamlSection<'_>,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<ComputedFieldDraft>> {
     let node = source.require("fields", "fields: { category: merchant.category }", errors)?;

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression, list};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::{METADATA_KEYS, SectionKeys, YamlSection, path, reject, truth, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
+use crate::diagnostics::location::{LocatedText, LocatedValue, YamlStyle};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::plan::{
@@ -40,7 +41,7 @@ pub(super) fn declared(
     node: &YamlNode,
     rules: &FieldRules,
     is_table: bool,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> FieldDraft {
     let owner = format!("field {}", quoted(&name.value));

@@ -4,15 +4,16 @@
 //! inputs that the caller sends with the read.
 
 use super::{DerivedDraft, RequestValueDraft, joined_expression, view};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::{SectionKeys, YamlSection, check_name, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, SourceText};
+use crate::diagnostics::location::LocatedText;
 use crate::expression::SyntaxTree;
 use crate::limits::JOINS_MAX;
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const JOINED_VIEW: SectionKeys =
-    SectionKeys { known: with_metadata!["joins", "request", "derived"], unsupported: &[] };
+    SectionKeys { known: with_metadata!["joins", "request", "derived", "patterns"], unsupported: &[] };
 pub(super) const JOIN: SectionKeys = SectionKeys { known: &["view", "key"], unsupported: &[] };
 
 #[derive(Debug)]
@@ -34,7 +35,7 @@ pub(in crate::definition) struct JoinDraft {
 pub(super) fn read(
     name: LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<JoinedViewDraft> {
     let owner = format!("joined view {}", quoted(&name.value));
@@ -50,7 +51,7 @@ pub(super) fn read(
     Some(JoinedViewDraft { name, joins: joins?, request: request?, derived: derived? })
 }
 
-fn joins_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<JoinDraft>> {
+fn joins_of(node: &YamlNode, what: &str, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<Vec<JoinDraft>> {
     let section = YamlSection::open(node, node.at, what, errors)?;
     if let Some((extra, _)) = section.entries.get(JOINS_MAX) {
         return reject(errors, extra.at, format!("{what}: the limit is {JOINS_MAX} joins; split the joined view"));
@@ -68,7 +69,7 @@ pub(super) fn join(
     keys: &SectionKeys,
     name: &LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<JoinDraft> {
     check_name(name, &format!("a {noun}"), errors);

@@ -8,6 +8,24 @@ use crate::plan::{FieldPlan, PathStep};
 
 const KEY: &str = "keep_before";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeepBefore {
+    Keep,
+    Drop,
+    /// Drop the old row wherever that is possible.
+    Auto,
+}
+
+impl KeepBefore {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Keep => "true",
+            Self::Drop => "false",
+            Self::Auto => "auto",
+        }
+    }
+}
+
 /// `fields` is `None` if they could not be parsed.
 pub(super) fn read(
     section: &YamlSection<'_>,
@@ -15,27 +33,39 @@ pub(super) fn read(
     timestamp: Option<&FieldPlan>,
     errors: &mut ErrorCollector,
 ) -> bool {
-    let name = |keeps| if keeps { "true" } else { "false" };
-    let Some(setting) = field::one_of(section, KEY, &[true, false], name, errors) else { return true };
+    let settings = [KeepBefore::Keep, KeepBefore::Drop, KeepBefore::Auto];
+    let Some(setting) = field::one_of(section, KEY, &settings, KeepBefore::name, errors) else { return true };
     errors.require_level(FormatLevel::FIVE, setting.at, quoted(KEY));
-    let Some(fields) = fields.filter(|_| !setting.value) else { return true };
+    let Some(fields) = fields.filter(|_| setting.value != KeepBefore::Keep) else { return true };
 
+    let obstacles = obstacles(section, fields, timestamp);
+    if setting.value == KeepBefore::Auto {
+        return !obstacles.is_empty();
+    }
+    for obstacle in obstacles {
+        errors.add(setting.at, format!("{} {obstacle}", section.label(KEY)));
+    }
+    false
+}
+
+/// Why the old rows cannot be dropped.
+fn obstacles(section: &YamlSection<'_>, fields: &[FieldDraft], timestamp: Option<&FieldPlan>) -> Vec<String> {
     let with_paths = fields.iter().filter_map(|field| match &field.origin {
         FieldOrigin::Path(plan) => Some(plan),
         FieldOrigin::Computed(_) => None,
     });
     let fields = Vec::from_iter(with_paths.chain(timestamp));
     let images = Vec::from_iter(fields.iter().filter_map(|field| field.before_image()));
-    let label = section.label(KEY);
+
+    let mut obstacles = Vec::new();
     if images.is_empty() || section.get("files").is_some() {
-        errors
-            .add(setting.at, format!("{label} needs a topic of changes, with paths such as `after.total`; remove it"));
+        obstacles.push("needs a topic of changes, with paths such as `after.total`; remove it".to_owned());
     }
     for field in fields {
         if let Some(image) = images.iter().find(|image| field.reads(image)) {
             let [image, name] = [&PathStep::join(image), &field.name].map(|text| quoted(text));
-            errors.add(setting.at, format!("{label} drops {image}, which {name} reads; remove one of the two"));
+            obstacles.push(format!("drops {image}, which {name} reads; remove one of the two"));
         }
     }
-    false
+    obstacles
 }

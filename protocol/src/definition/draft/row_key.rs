@@ -3,9 +3,9 @@
 
 use super::table::{self, TableDraft};
 use super::{SourceDraft, SourceKindDraft, expression, keep_before, words};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::YamlSection;
 use crate::diagnostics::errors::ErrorCollector;
-use crate::diagnostics::location::SourceText;
 use crate::format_level::FormatLevel;
 use crate::limits::JOIN_KEYS_MAX;
 use crate::plan::{ReadingVersion, RowShare, TablePlan};
@@ -13,7 +13,8 @@ use crate::plan::{ReadingVersion, RowShare, TablePlan};
 const NEVER_LATE: &str = "no row is late, however old it is";
 const REPLACES_ITSELF: &str = "a repeated record only replaces its row";
 /// The source settings that cannot be combined with `row_key`, each with the reason.
-const REFUSED_KEYS: [(&str, &str); 7] = [
+const REFUSED_KEYS: [(&str, &str); 8] = [
+    ("push_returns", "a push of a row returns no features"),
     ("event_id", REPLACES_ITSELF),
     ("dedup_window", REPLACES_ITSELF),
     ("explode", "each record is one row"),
@@ -26,7 +27,7 @@ const REFUSED_KEYS: [(&str, &str); 7] = [
 pub(super) fn read(
     section: &YamlSection<'_>,
     source: &mut SourceDraft,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) {
     let Some(node) = section.get("row_key") else {

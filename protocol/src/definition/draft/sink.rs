@@ -15,9 +15,10 @@ pub(super) use self::model::MODEL;
 pub(in crate::definition) use self::model::ModelDraft;
 pub(in crate::definition) use self::request::BodyDraft;
 use super::{expression, words};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::{SectionKeys, YamlSection, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::expression::SyntaxTree;
 use crate::limits::{self, EVALUATION_TIME_STEP};
 use crate::plan::sink::{SinkDestination, SinkTrigger};
@@ -27,7 +28,7 @@ use crate::yaml::YamlNode;
 pub(super) const SINK: SectionKeys = SectionKeys {
     known: with_metadata![
         "trigger", "every", "wait", "from", "where", "becomes", "fields", "features", "model", "behind", "kafka",
-        "http", "redis", "parquet",
+        "http", "redis", "parquet", "patterns",
     ],
     // Tools that follow YAML 1.1 rewrite `on` as `true`.
     unsupported: &[("on", "is called `trigger`"), ("true", "is not a key; write `trigger`")],
@@ -71,7 +72,7 @@ pub(in crate::definition) struct RecordDraft {
 pub(super) fn read(
     name: LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SinkDraft> {
     let section = YamlSection::with_keys(node, name.at, format!("sink {}", quoted(&name.value)), &SINK, errors)?;

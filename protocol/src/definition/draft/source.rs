@@ -5,14 +5,16 @@
 
 use super::field::{self, one_of};
 use super::{FieldDraft, SourceDraft, SourceKindDraft, format};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
 use crate::plan::{
-    FieldKind, FieldRules, LatePolicy, LatenessClock, PathStep, ReadingVersion, RecordFormat, UndatedPolicy,
+    FieldKind, FieldRules, LatePolicy, LatenessClock, PathStep, PushReturns, ReadingVersion, RecordFormat,
+    UndatedPolicy,
 };
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
@@ -37,6 +39,8 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "row_key",
         "delete_if",
         "keep_before",
+        "push_returns",
+        "patterns",
     ],
     unsupported: &[
         ("order_by", NOT_SUPPORTED),
@@ -59,7 +63,7 @@ const VERY_LATE: Span = Span::seconds(6 * 3600);
 pub(super) fn read(
     name: LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SourceDraft> {
     let owner = format!("source {}", quoted(&name.value));
@@ -90,6 +94,10 @@ pub(super) fn read(
     let late_policy = one_of(&section, "late_policy", &LatePolicy::ALL, LatePolicy::name, errors);
     let late_policy = late_policy.map(|policy| policy.value).unwrap_or_default();
     let undated = undated_policy(&section, reading.value, errors);
+    let push_returns = one_of(&section, "push_returns", &PushReturns::ALL, PushReturns::name, errors);
+    if let Some(setting) = &push_returns {
+        errors.require_level(FormatLevel::FIVE, setting.at, "`push_returns`");
+    }
 
     let mut source = SourceDraft {
         name,
@@ -107,6 +115,7 @@ pub(super) fn read(
         lateness_clock,
         late_policy,
         undated,
+        push_returns: push_returns.map(|setting| setting.value).unwrap_or_default(),
         kind: SourceKindDraft::Events,
     };
     // Replaces `kind` if the source has a `row_key`.
@@ -195,7 +204,7 @@ pub(super) fn fields_of(
     what: &str,
     rules: &FieldRules,
     is_table: bool,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<FieldDraft>> {
     let section = YamlSection::open(node, node.at, what, errors)?;

@@ -4,15 +4,16 @@
 //! table log, from which the nodes read them. A table is dated if its rows have a `timestamp` of their own.
 
 use super::{FieldOrigin, SourceDraft, SourceKindDraft, expression, field, format, keep_before, source};
+use crate::definition::draft::DraftText;
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
+use crate::diagnostics::location::{LocatedText, LocatedValue, TextLocation};
 use crate::expression::SyntaxTree;
 use crate::format_level::FormatLevel;
 use crate::path::{PathStep, folded_name};
 use crate::plan::{
     DateOrder, DatedRows, DecimalMark, ErrorPolicy, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock,
-    ReadingVersion, RecordFormat, RecordPart, RowShare, TableFiles, TablePlan, UndatedPolicy,
+    PushReturns, ReadingVersion, RecordFormat, RecordPart, RowShare, TableFiles, TablePlan, UndatedPolicy,
 };
 use crate::time::Span;
 use crate::yaml::YamlNode;
@@ -27,6 +28,7 @@ pub(super) const TABLE: SectionKeys = SectionKeys {
         "fields",
         "delete_if",
         "keep_before",
+        "patterns",
         "timestamp",
         "delay",
         "ttl",
@@ -67,7 +69,7 @@ pub(in crate::definition) struct TableDraft {
 pub(super) fn read(
     name: LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SourceDraft> {
     let section = YamlSection::with_keys(node, name.at, format!("table {}", quoted(&name.value)), &TABLE, errors)?;
@@ -133,6 +135,7 @@ pub(super) fn read(
         max_skew: LocatedValue { at, value: MAX_SKEW },
         slack: LocatedValue { at, value: keep },
         dedup_window: None,
+        push_returns: PushReturns::default(),
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
         // This policy is about records without a log timestamp, and is unrelated to `dated`.

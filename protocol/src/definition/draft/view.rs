@@ -15,8 +15,10 @@ use crate::definition::shape::{
 
 use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, ExpressionParser, FeatureDraft, NamedWindow, ViewDraft, expression, list, words};
+use crate::definition::draft::DraftText;
+use crate::definition::text_limit::TextLimit;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::expression::SyntaxTree;
 use crate::format_level::FormatLevel;
 use crate::limits;
@@ -25,7 +27,19 @@ use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const VIEW: SectionKeys = SectionKeys {
-    known: with_metadata!["entity", "source", "where", "missing", "max_age", "ttl", "features", "request", "derived"],
+    known: with_metadata![
+        "entity",
+        "source",
+        "where",
+        "missing",
+        "max_age",
+        "ttl",
+        "features",
+        "request",
+        "derived",
+        "max_text_bytes",
+        "patterns"
+    ],
     unsupported: &[("order_by", NOT_SUPPORTED)],
 };
 pub(super) const DERIVED: SectionKeys = SectionKeys { known: with_metadata!["expr", "default"], unsupported: &[] };
@@ -75,6 +89,7 @@ pub(super) const FEATURE: SectionKeys = SectionKeys {
         "p",
         "sigmas",
         "exact_up_to",
+        "max_text_bytes",
         "baseline",
         "where",
         "windows",
@@ -107,7 +122,7 @@ const PARAMETERS: [&str; 4] = ["n", "k", "p", "sigmas"];
 pub(super) fn read(
     name: LocatedText,
     node: &YamlNode,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ViewDraft> {
     let owner = format!("feature view {}", quoted(&name.value));
@@ -150,6 +165,7 @@ pub(super) fn read(
         filter,
         max_age,
         missing,
+        text_limit: TextLimit::read(&section, errors).map(|limit| limit.value),
         ttl,
         features,
         are_results_known,
@@ -161,7 +177,7 @@ pub(super) fn read(
 fn features_of(
     view: &YamlSection<'_>,
     ttl: Option<Span>,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<FeatureDraft>> {
     let node = view.require("features", "features: { purchases: { count: true, windows: [1h] } }", errors)?;
@@ -178,7 +194,7 @@ pub(super) fn derived(
     node: &YamlNode,
     what: &str,
     parse: ExpressionParser,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Vec<DerivedDraft> {
     let section = YamlSection::open(node, node.at, what, errors);
@@ -202,7 +218,7 @@ fn with_default(
     name: &LocatedText,
     owner: &str,
     parse: ExpressionParser,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> (Option<SyntaxTree>, Option<LocatedText>) {
     let Some(section) = YamlSection::with_keys(node, name.at, owner, &DERIVED, errors) else { return (None, None) };
@@ -225,7 +241,7 @@ fn ttl(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Located
 
 /// Parses a `where` condition. A value that is not a text is reported under the full label `what`. Syntax errors name
 /// only the key `where`, because the line number identifies the view or feature.
-fn filter_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
+fn filter_of(node: &YamlNode, what: &str, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
     node.word(what, errors)?;
     expression(node, "`where`", text, errors)
 }
@@ -234,7 +250,7 @@ fn feature(
     name: &LocatedText,
     node: &YamlNode,
     ttl: Option<Span>,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<FeatureDraft> {
     check_name(name, "a feature", errors);
@@ -258,6 +274,7 @@ fn feature(
         operator: operator_and_argument,
         fields: fields.unwrap_or_default(),
         exact_up_to,
+        text_limit: TextLimit::read(&section, errors),
         rank,
         filter,
         default,
@@ -403,7 +420,7 @@ fn operator_of(
     ttl: Option<Span>,
     name: &LocatedText,
     owner: &str,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<(Operator, Option<SyntaxTree>)> {
     let mut found = Operator::ALL.into_iter().filter_map(|operator| Some((operator, section.get(operator.name())?)));
@@ -449,7 +466,7 @@ fn operator_of(
 fn rank_of(
     section: &YamlSection<'_>,
     operator: Option<Operator>,
-    text: &SourceText<'_>,
+    text: &DraftText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<SyntaxTree> {
     let operator = operator?;

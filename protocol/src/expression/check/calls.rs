@@ -9,14 +9,14 @@
 
 use super::{TypeChecker, TypeClass};
 use crate::diagnostics::errors::quoted;
-use crate::diagnostics::location::TextLocation;
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::diagnostics::suggest;
 use crate::expression::functions::{CallLowering, FunctionSpec, ParameterKind, ReturnType};
-use crate::expression::parse::{SyntaxKind, SyntaxTree};
+use crate::expression::parse::{SyntaxKind, SyntaxTree, request_name};
 use crate::expression::patterns::{character_pattern, unknown_group};
 use crate::expression::{
-    CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
-    literal, pattern,
+    CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, PatternUnit,
+    ValueType, literal,
 };
 use crate::number::SCALE_MAX;
 use crate::time::zone;
@@ -58,6 +58,19 @@ impl TypeChecker<'_> {
 
         let arguments = self.arguments(entry, trees, wanted)?;
         self.build(at, entry, arguments, trees)
+    }
+
+    /// Resolves the argument of `flags`. Its type does not matter, because its value is not read.
+    fn flagged_result(&mut self, tree: &SyntaxTree) -> Option<Expression> {
+        if !self.names.has_flags() {
+            return self.reject(tree.at, "only features have flags; use `flags` under `derived`");
+        }
+        let name = match &tree.shape {
+            SyntaxKind::Name(name) if request_name(name).is_none() && self.names.record_fields(name).is_empty() => name,
+            _ => return self.reject(tree.at, "write the name of one feature, for example flags(spend_1h)"),
+        };
+        let result = self.names.resolve(&LocatedText { at: tree.at, value: name.clone() }, None, self.errors)?;
+        Some(Expression { of: ValueType::Int, ..result })
     }
 
     pub(super) fn check_count(&mut self, at: TextLocation, entry: &FunctionSpec, trees: &[SyntaxTree]) -> Option<()> {
@@ -118,6 +131,7 @@ impl TypeChecker<'_> {
                 ParameterKind::Whole => self.whole_number(tree),
                 ParameterKind::Text | ParameterKind::TextOrList => self.check(tree, Some(TypeClass::Text)),
                 ParameterKind::Timestamp => self.check(tree, Some(TypeClass::Timestamp)),
+                ParameterKind::Feature => self.flagged_result(tree),
                 // A literal argument, which `build` checks.
                 _ => continue,
             };
@@ -157,6 +171,7 @@ impl TypeChecker<'_> {
             CallLowering::OfList(function) => call(ExpressionFunction::List(function), arguments),
             CallLowering::Calendar(part) => call(ExpressionFunction::Calendar(part, self.zone(trees)?), arguments),
             CallLowering::Convert => convert(arguments.pop()?, result_type),
+            CallLowering::Flags => call(ExpressionFunction::Flags, arguments),
             CallLowering::OneHot => one_hot(arguments),
             CallLowering::IsWeekend => weekend_test(arguments, self.zone(trees)?),
             CallLowering::Bucketize => {
@@ -172,7 +187,10 @@ impl TypeChecker<'_> {
             CallLowering::Capture => {
                 let needs_group = true;
                 arguments.push(self.pattern(last_tree?, needs_group)?);
-                call(ExpressionFunction::Capture, arguments)
+                match pattern_unit(last_tree?) {
+                    PatternUnit::Bytes => call(ExpressionFunction::Capture, arguments),
+                    PatternUnit::Characters => call(ExpressionFunction::CaptureCharacters, arguments),
+                }
             }
             CallLowering::ReplaceMatches => {
                 let needs_group = false;
@@ -184,7 +202,10 @@ impl TypeChecker<'_> {
             CallLowering::Matches => {
                 let needs_group = false;
                 arguments.push(self.pattern(last_tree?, needs_group)?);
-                call(ExpressionFunction::Matches, arguments)
+                match pattern_unit(last_tree?) {
+                    PatternUnit::Bytes => call(ExpressionFunction::Matches, arguments),
+                    PatternUnit::Characters => call(ExpressionFunction::MatchesCharacters, arguments),
+                }
             }
         })
     }
@@ -252,7 +273,7 @@ impl TypeChecker<'_> {
         let SyntaxKind::Text(text) = &tree.shape else {
             return self.reject(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
         };
-        match pattern(text) {
+        match tree.patterns.compile(text) {
             // `captures_len` counts the whole match as a group.
             Ok(compiled) if needs_group && compiled.captures_len() < 2 => {
                 self.reject(tree.at, "put the wanted part in parentheses, for example \"user=([a-z]+)\"")
@@ -261,6 +282,11 @@ impl TypeChecker<'_> {
             Err(wrong) => self.reject(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),
         }
     }
+}
+
+/// The unit of a valid pattern.
+fn pattern_unit(tree: &SyntaxTree) -> PatternUnit {
+    if let SyntaxKind::Text(text) = &tree.shape { tree.patterns.for_pattern(text) } else { PatternUnit::Bytes }
 }
 
 /// The parameter for the argument at `index`. The last parameter also covers any further arguments.

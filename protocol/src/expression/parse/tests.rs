@@ -10,7 +10,10 @@ fn read(text: &str) -> Result<String, String> {
     let end = TextLocation { line: 9, column: 1 };
     let marks = source.marks(text, YamlStyle::Block, TextLocation::START, end);
     let mut errors = ErrorCollector::default();
-    let tree = parse(ExpressionText { text, marks: &marks, owner: "x", has_joins: false }, &mut errors);
+    let tree = parse(
+        ExpressionText { text, marks: &marks, owner: "x", has_joins: false, patterns: PatternUnit::Bytes },
+        &mut errors,
+    );
     tree.map(|tree| shown(&tree)).ok_or_else(|| {
         let first = &errors.finish("f", &source).list[0];
         format!("{}:{} {}", first.line, first.column, first.message)

@@ -123,6 +123,7 @@ fn distinct_count_works_on_texts_and_booleans() {
         value: Some((hash.unwrap(), MeasureType::Numbers(NumericDomain::Int))),
         rank: None,
         exact_up_to: None,
+        text_limit: None,
         marks: None,
     };
     let list = [1, 2, 3].map(|column| (Operator::DistinctCount, column, 300));

@@ -44,6 +44,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         undated: UndatedPolicy::default(),
         level: Default::default(),
         dedup_window: None,
+        push: featuregrid_protocol::plan::PushPlan::default(),
         past: Default::default(),
         kind: SourceKind::Events,
     };
@@ -105,7 +106,7 @@ fn ladder(since: ControlIndex, list: Features<'_>, columns: usize) -> LadderPlan
 }
 
 pub(super) fn rows() -> Measure {
-    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, marks: None }
+    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, text_limit: None, marks: None }
 }
 
 pub(super) fn amount() -> Measure {
@@ -116,6 +117,7 @@ pub(super) fn amount() -> Measure {
         value: Some((amount, MeasureType::Numbers(NumericDomain::Decimal(2)))),
         rank: None,
         exact_up_to: None,
+        text_limit: None,
         marks: None,
     }
 }
@@ -127,6 +129,7 @@ pub(super) fn kind() -> Measure {
         value: Some((Expression::input(2, ValueType::Text), MeasureType::Texts)),
         rank: None,
         exact_up_to: None,
+        text_limit: None,
         marks: None,
     }
 }
@@ -138,6 +141,7 @@ pub(super) fn vip() -> Measure {
         value: Some((Expression::input(3, ValueType::Bool), MeasureType::Bools)),
         rank: None,
         exact_up_to: None,
+        text_limit: None,
         marks: None,
     }
 }

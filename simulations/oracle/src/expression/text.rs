@@ -13,6 +13,11 @@ pub(super) fn edit(function: &ExpressionFunction, values: &[ReferenceValue]) -> 
     let edited = match (function, values) {
         (ExpressionFunction::Substring, [Text(text), Number(start)]) => substring(text, *start, i128::MAX)?,
         (ExpressionFunction::Substring, [Text(text), Number(start), Number(end)]) => substring(text, *start, *end)?,
+        (ExpressionFunction::Truncate, [Text(text), Number(bytes @ 0..)]) => {
+            let fitting =
+                text.char_indices().take_while(|(at, character)| (at + character.len_utf8()) as i128 <= *bytes);
+            fitting.map(|(_, character)| character).collect()
+        }
         (_, [Text(text), ..]) if !fits(text) => return None,
         (ExpressionFunction::Replace, [Text(text), Text(old), Text(new)]) if old.is_empty() => {
             text.chars().fold(new.clone(), |before, character| before + &String::from(character) + new)

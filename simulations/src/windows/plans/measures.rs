@@ -7,8 +7,15 @@ use featuregrid_protocol::plan::{AccumulatorSet, Measure, MeasureType, Operator,
 
 use crate::random::RandomStream;
 
-pub(super) const ALL_ROWS: Measure =
-    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, marks: None };
+pub(super) const ALL_ROWS: Measure = Measure {
+    id: ColumnId(0),
+    filter: None,
+    value: None,
+    rank: None,
+    exact_up_to: None,
+    text_limit: None,
+    marks: None,
+};
 
 /// The fields that filters and values use. Numbers are unrestricted, so that every domain is exceeded.
 const FIELDS: [(&str, ValueType); 5] = [

@@ -27,6 +27,7 @@ fn plan(index: u64) -> Arc<Plan> {
         undated: UndatedPolicy::default(),
         level: Default::default(),
         dedup_window: None,
+        push: featuregrid_protocol::plan::PushPlan::default(),
         past: Default::default(),
         kind: SourceKind::Events,
     };

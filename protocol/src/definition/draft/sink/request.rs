@@ -1,9 +1,10 @@
 //! Parses the `headers` and the `body` of an HTTP sink.
 
+use crate::definition::draft::DraftText;
 use crate::definition::draft::expression;
 use crate::definition::shape::YamlSection;
 use crate::diagnostics::errors::ErrorCollector;
-use crate::diagnostics::location::{LocatedText, SourceText};
+use crate::diagnostics::location::LocatedText;
 use crate::expression::SyntaxTree;
 use crate::format_level::FormatLevel;
 use crate::limits::{SINK_BODY_VALUES_MAX, SINK_HEADERS_MAX};
@@ -31,7 +32,7 @@ pub(super) fn headers(http: &YamlSection<'_>, errors: &mut ErrorCollector) -> Op
     Some(section.entries.iter().filter_map(header).collect())
 }
 
-pub(super) fn body(sink: &YamlSection<'_>, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<BodyDraft> {
+pub(super) fn body(sink: &YamlSection<'_>, text: &DraftText<'_>, errors: &mut ErrorCollector) -> Option<BodyDraft> {
     let YamlValue::Map(http) = &sink.get("http")?.value else { return None };
     let (key, node) = http.iter().find(|(key, _)| key.value == "body")?;
     errors.require_level(FormatLevel::THREE, key.at, "`body`");

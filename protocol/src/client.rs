@@ -93,8 +93,8 @@ struct ClientState {
     stats: Mutex<ClientStats>,
     /// Reply layouts, by the hash of the requested names. The node verifies each, so a collision only enlarges a reply.
     layouts: Mutex<BTreeMap<u64, KnownLayout>>,
-    /// The deprecation notices that have already been logged.
-    deprecations: Mutex<BTreeSet<String>>,
+    /// The warnings that have already been logged.
+    warnings: Mutex<BTreeSet<String>>,
     is_closed: AtomicBool,
 }
 
@@ -144,7 +144,7 @@ impl Client {
             unresponsive_nodes: Mutex::default(),
             stats: Mutex::default(),
             layouts: Mutex::default(),
-            deprecations: Mutex::default(),
+            warnings: Mutex::default(),
             is_closed: AtomicBool::new(false),
         });
 
@@ -206,8 +206,8 @@ impl Client {
         let reply =
             answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))?;
 
-        for sentence in &reply.deprecations {
-            let is_new = self.0.deprecations.lock().insert(sentence.clone());
+        for sentence in reply.warnings() {
+            let is_new = self.0.warnings.lock().insert(sentence.clone());
             if is_new {
                 tracing::warn!("{sentence}");
             }

@@ -4,6 +4,7 @@
 //! Each view that declares a name converts the column to its own type. Values are parsed like event fields, and text is
 //! accepted for any type. Unlike in events, a bad number is rejected, because the error can be returned to the client.
 
+mod implied;
 mod lists;
 
 use std::borrow::Cow;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
+pub use self::implied::{fill, needed_names};
 use crate::expression::ResultType;
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
 use crate::number::{NumericDomain, ParsedNumber};

@@ -11,6 +11,7 @@ mod fields;
 mod matrix;
 mod read_request;
 mod request;
+mod warnings;
 
 pub use self::matrix::{FeatureMatrix, KnownLayout};
 pub use self::read_request::{BorrowedRequest, RequestedEntity};

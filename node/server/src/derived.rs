@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder};
+use featuregrid_actors::decode::{ParsedRecord, RawRecord, RecordDecoder};
 use featuregrid_actors::tables::LoadError;
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::clock;
@@ -144,18 +144,19 @@ impl DerivedSources {
         };
     }
 
-    /// Waits until the derived log has passed the parent's record at `offset`, and returns the record's rows. Returns
-    /// `None` at the deadline.
+    /// Waits until the derived log has passed the parent's record at `offset`, and returns the record's rows. `inspect`
+    /// sees its events with their lookups. Returns `None` at the deadline.
     pub(crate) async fn rows_of(
         &self,
         plan: &Arc<Plan>,
         partition: PartitionId,
         offset: Offset,
+        mut inspect: impl FnMut(&ParsedRecord<'_>),
         deadline: Instant,
     ) -> Option<RowBatch> {
         let log = self.services.segment_logs.of_derived(partition);
         loop {
-            let attempt = self.try_rows_of(plan, &log, partition, offset);
+            let attempt = self.try_rows_of(plan, &log, partition, offset, &mut inspect);
             if let Some(rows) = tokio::time::timeout_at(deadline.into(), attempt).await.ok()? {
                 return Some(rows);
             }
@@ -170,6 +171,7 @@ impl DerivedSources {
         log: &Arc<SegmentLog>,
         partition: PartitionId,
         offset: Offset,
+        inspect: impl FnMut(&ParsedRecord<'_>),
     ) -> Option<RowBatch> {
         let NodeServices { visible, schemas, .. } = &*self.services;
         if log.end() <= offset {
@@ -188,7 +190,7 @@ impl DerivedSources {
         {
             let record = RawRecord::at(place, stored);
             decoder.schemas().load(&record, |needed| schemas.get(needed)).ok()?;
-            decoder.record(&record);
+            decoder.record_and_inspect(&record, inspect);
         }
         // `cut` returns the rows decoded so far.
         Some(decoder.cut().map(|chunk| chunk.rows).unwrap_or_default())

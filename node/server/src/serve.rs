@@ -27,6 +27,7 @@ mod push;
 mod push_outcome;
 mod read;
 mod receive;
+mod request_values;
 mod resolved;
 mod reexamine;
 mod replay;

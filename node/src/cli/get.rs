@@ -6,6 +6,8 @@
 
 mod target;
 
+mod rust_client;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -25,7 +27,8 @@ use serde_json::json;
 use self::target::ReadTarget;
 use super::errors::at;
 use super::output::{
-    DisplayedFeature, FeatureOrder, OutputFormat, first_entity, print_deprecations, table, with_values,
+    DisplayedFeature, FeatureOrder, OutputFormat, column_names, flags, named_first_entity, print_reply_warnings,
+    statuses, table, with_values,
 };
 use super::selection::SelectionArguments;
 use super::{duration, millis};
@@ -57,6 +60,9 @@ pub(super) struct GetArguments {
     /// W3C `traceparent` header of the trace to which the read belongs: 00-TRACE-PARENT-01.
     #[arg(long, value_name = "HEADER")]
     traceparent: Option<String>,
+    /// Read through the Rust client library, without TLS, so that scenarios can compare it with the other clients.
+    #[arg(long, hide = true)]
+    rust_client: bool,
     /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
@@ -95,6 +101,10 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         max_staleness_micros: arguments.max_staleness.map(|max| max.as_micros() as i64),
         ..target.request()
     });
+    if arguments.rust_client {
+        rust_client::print_read(&arguments.address, request.into_inner(), arguments.deadline).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
     if let Some(deadline) = arguments.deadline {
         request.set_timeout(deadline);
     }
@@ -102,7 +112,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         request.metadata_mut().insert(HEADER, caller.parse().context("--traceparent")?);
     }
     let response = client.get_features(request).await.map_err(at(&arguments.address))?.into_inner();
-    print_deprecations(&response.deprecations);
+    print_reply_warnings(response.warnings());
     print_reply(&arguments, &target, &description, &response)?;
     Ok(ExitCode::SUCCESS)
 }
@@ -147,13 +157,8 @@ fn print_reply(
     let ReplyFreshness { latest_view, evaluation_time, staleness_ms } = freshness(target, &names, response)?;
 
     refuse_duplicates(&names)?;
-    // A name includes its view only if it would be ambiguous otherwise.
-    let always_names_view = false;
-    let column_names = QualifiedName::column_names(&names, always_names_view);
-    let mut features = first_entity(response);
-    for (shown, name) in features.iter_mut().zip(&column_names) {
-        shown.feature = name;
-    }
+    let column_names = column_names(response);
+    let features = named_first_entity(response, &column_names);
 
     match arguments.output {
         OutputFormat::Table => {
@@ -167,15 +172,8 @@ fn print_reply(
             table(&["feature", "value", "status", ""], &features.into_iter().map(row).collect::<Vec<_>>());
         }
         OutputFormat::Json => {
-            let mut statuses = serde_json::Map::new();
-            let mut flags = serde_json::Map::new();
-            for shown in &features {
-                let flag_names: Vec<_> = FeatureColumn::flag_names(shown.flags).collect();
-                statuses.insert(shown.feature.to_owned(), json!(shown.status.as_str_name()));
-                flags.insert(shown.feature.to_owned(), flag_names.into());
-            }
             let mut report = json!({
-                "status": statuses, "flags": flags, "effective_instant": evaluation_time.to_string(),
+                "status": statuses(&features), "flags": flags(&features), "effective_instant": evaluation_time.to_string(),
                 "epoch": latest_view.epochs.first(), "control_index": response.control_index,
                 "token": furthest_offsets(response), "tokens": spine_tokens(description, response),
                 "staleness_ms": staleness_ms,

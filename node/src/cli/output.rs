@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::ValueEnum;
 use featuregrid_base::terminal::{TerminalStyle, escaped_line, print_styled};
 use featuregrid_base::{remark, say};
+use featuregrid_protocol::plan::QualifiedName;
 use featuregrid_protocol::wire::v1;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -37,6 +38,35 @@ pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeat
         flags: column.flags_of(0),
     });
     shown.collect()
+}
+
+/// The names of a reply's features. A name includes its view only if it would be ambiguous otherwise.
+pub(super) fn column_names(reply: &v1::GetFeaturesResponse) -> Vec<String> {
+    let names: Vec<_> =
+        reply.features.iter().map(|column| QualifiedName { view: &column.view, feature: &column.feature }).collect();
+    let always_names_view = false;
+    QualifiedName::column_names(&names, always_names_view)
+}
+
+/// Like [`first_entity`], with these [`column_names`].
+pub(super) fn named_first_entity<'r>(
+    reply: &'r v1::GetFeaturesResponse,
+    names: &'r [String],
+) -> Vec<DisplayedFeature<'r>> {
+    first_entity(reply).into_iter().zip(names).map(|(shown, feature)| DisplayedFeature { feature, ..shown }).collect()
+}
+
+/// A JSON object with the status of each feature.
+pub(super) fn statuses(features: &[DisplayedFeature<'_>]) -> serde_json::Value {
+    features.iter().map(|shown| (shown.feature, shown.status.as_str_name())).collect()
+}
+
+/// A JSON object with the names of each feature's flags.
+pub(super) fn flags(features: &[DisplayedFeature<'_>]) -> serde_json::Value {
+    features
+        .iter()
+        .map(|shown| (shown.feature, v1::FeatureColumn::flag_names(shown.flags).collect::<Vec<_>>()))
+        .collect()
 }
 
 /// The order of the features in a JSON object.
@@ -140,10 +170,10 @@ pub(super) fn print_warnings(warnings: &[String]) {
     }
 }
 
-/// Prints the deprecation notices of some replies, without duplicates.
-pub(super) fn print_deprecations<'r>(sentences: impl IntoIterator<Item = &'r String>) {
+/// Prints the warnings of some replies, without duplicates.
+pub(super) fn print_reply_warnings(sentences: impl IntoIterator<Item = String>) {
     for sentence in BTreeSet::from_iter(sentences) {
-        remark!("warning: {}", escaped_line(sentence));
+        remark!("warning: {}", escaped_line(&sentence));
     }
 }
 

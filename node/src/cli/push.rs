@@ -13,7 +13,7 @@ use anyhow::{Context, bail};
 use featuregrid_base::{remark, say};
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::wire::v1::{Header, PushRequest};
+use featuregrid_protocol::wire::v1::{FeatureColumn, Header, PushRequest};
 use featuregrid_server::client;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -21,7 +21,8 @@ use tonic::{Code, Status};
 use super::errors::at;
 use super::get::request_values;
 use super::output::{
-    DisplayedFeature, FeatureOrder, OutputFormat, first_entity, print_deprecations, table, with_values,
+    DisplayedFeature, FeatureOrder, OutputFormat, column_names, flags, named_first_entity, print_reply_warnings,
+    statuses, table, with_values,
 };
 
 /// A script may push directly after `featuregrid serve &`, before the node listens.
@@ -47,7 +48,10 @@ pub(super) struct PushArguments {
     /// Feature service to show.
     #[arg(long)]
     service: Option<String>,
-    /// Request value for on-demand features; may be repeated.
+    /// Also show the requested views that do not take the event, as `push_returns: all` does.
+    #[arg(long, conflicts_with = "events")]
+    all_features: bool,
+    /// Request value for on-demand features; may be repeated [default: the event's field of that name].
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
     /// Key of the record [default: the row key, or the first join key].
@@ -114,6 +118,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     let looks_like_many =
         str::from_utf8(&payload).is_ok_and(|text| text.trim().contains('\n') || Path::new(text).exists());
 
+    let order = if arguments.service.is_some() { FeatureOrder::Reply } else { FeatureOrder::Name };
     let values = request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
@@ -125,6 +130,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         request: values,
         headers: arguments.headers,
         delete: arguments.delete,
+        all_features: arguments.all_features,
     };
     let mut request = tonic::Request::new(request);
     if let Some(deadline) = arguments.deadline {
@@ -143,17 +149,35 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         remark!("warning: {}", reply.warning);
     }
 
+    // A row of a table has no token, and no features.
+    if arguments.all_features && reply.token.is_some() && !reply.all_features {
+        bail!(
+            "the event was appended, but the node is of an earlier release, which ignores --all-features; upgrade it"
+        );
+    }
+    if !reply.omitted_views.is_empty() {
+        remark!(
+            "warning: these views do not take the event, and are left out: {}; use --all-features, or `push_returns: all`",
+            reply.omitted_views.join(", ")
+        );
+    }
+
     let read_before = reply.before.unwrap_or_default();
     let read_after = reply.after.unwrap_or_default();
-    print_deprecations(reply.deprecations.iter().chain(&read_before.deprecations).chain(&read_after.deprecations));
-    let before = first_entity(&read_before);
-    let after = first_entity(&read_after);
+    print_reply_warnings(reply.deprecations.into_iter().chain(read_before.warnings()));
+    let names = column_names(&read_before);
+    let before = named_first_entity(&read_before, &names);
+    let after = named_first_entity(&read_after, &names);
 
     match arguments.output {
         OutputFormat::Json => {
             let event_time = Timestamp(reply.event_micros).to_string();
-            let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time, "late": reply.late});
-            say!("{}", with_values(&report, &[("before", &before), ("after", &after)], FeatureOrder::Name)?);
+            let report = json!({
+                "partition": reply.partition, "offset": reply.offset, "event_time": event_time, "late": reply.late,
+                "status": {"before": statuses(&before), "after": statuses(&after)},
+                "flags": {"before": flags(&before), "after": flags(&after)},
+            });
+            say!("{}", with_values(&report, &[("before", &before), ("after", &after)], order)?);
         }
         // Without a token (the offsets of a read), no features were read: rows of tables are only appended.
         OutputFormat::Table if reply.token.is_none() => {
@@ -164,9 +188,10 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
             let at = Timestamp(reply.event_micros);
             let late = if reply.late { ", late" } else { "" };
             say!("partition {} offset {}, event time {at}{late}", reply.partition, reply.offset);
-            let text = |shown: &DisplayedFeature<'_>| match shown.value.as_str() {
-                "null" => shown.status.as_str_name().to_owned(),
-                value => value.to_owned(),
+            let text = |shown: &DisplayedFeature<'_>| {
+                let value = if shown.value == "null" { shown.status.as_str_name() } else { &shown.value };
+                let flags: Vec<_> = FeatureColumn::flag_names(shown.flags).collect();
+                if flags.is_empty() { value.to_owned() } else { format!("{value} ({})", flags.join(", ")) }
             };
             let both = before.iter().zip(&after);
             let rows = both.map(|(before, after)| vec![before.feature.to_owned(), text(before), text(after)]);

@@ -441,7 +441,7 @@ type GetFeaturesRequest struct {
 	// Read only state at or after these offsets (read-your-writes). Waits at most until the call's deadline.
 	AtLeast *Token `protobuf:"bytes,5,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
 	// Request values for on-demand features. Each name must be declared under `request` of a requested view. An omitted
-	// value is null for all entities.
+	// value is the join key of the same name, or else null.
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// Read only state that is at most this stale (see `staleness_micros`). Such state is served immediately, even while
 	// the node is catching up after its start; otherwise the call waits, at most until its deadline. If absent, state of
@@ -1649,9 +1649,12 @@ type GetFeaturesResponse struct {
 	// Takes the place of `features` if the request asks for it.
 	Packed *PackedFeatures `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	// A sentence for each deprecated object that the read uses. A client shows each of them once.
-	Deprecations  []string `protobuf:"bytes,7,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Deprecations []string `protobuf:"bytes,7,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
+	// The request values that the requested features need, and that nothing supplies. They are null. A client shows each
+	// name once.
+	MissingRequestValues []string `protobuf:"bytes,8,rep,name=missing_request_values,json=missingRequestValues,proto3" json:"missing_request_values,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *GetFeaturesResponse) Reset() {
@@ -1729,6 +1732,13 @@ func (x *GetFeaturesResponse) GetPacked() *PackedFeatures {
 func (x *GetFeaturesResponse) GetDeprecations() []string {
 	if x != nil {
 		return x.Deprecations
+	}
+	return nil
+}
+
+func (x *GetFeaturesResponse) GetMissingRequestValues() []string {
+	if x != nil {
+		return x.MissingRequestValues
 	}
 	return nil
 }
@@ -1891,13 +1901,17 @@ type PushRequest struct {
 	Views []string `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`
 	// The name of the feature service to return.
 	Service string `protobuf:"bytes,5,opt,name=service,proto3" json:"service,omitempty"`
-	// Request values of the event's entity, for the on-demand features in `before` and `after`.
+	// Request values of the event's entity, for the on-demand features in `before` and `after`. An omitted value is the
+	// join key of the same name, or else the event's declared field of that name, or else null.
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// Needs format level 2.
 	Headers []*Header `protobuf:"bytes,7,rep,name=headers,proto3" json:"headers,omitempty"`
 	// For a table: append a tombstone for `key`, instead of a payload. A table takes no `views` and returns no token;
 	// `Tables.SyncTable` waits for the record.
-	Delete        bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
+	Delete bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
+	// Also return the requested views that do not take the event, as `push_returns: all` on the source does. Their keys
+	// are the event's fields. If the source has no field for such a key, the push is refused, and nothing is appended.
+	AllFeatures   bool `protobuf:"varint,9,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1988,6 +2002,13 @@ func (x *PushRequest) GetDelete() bool {
 	return false
 }
 
+func (x *PushRequest) GetAllFeatures() bool {
+	if x != nil {
+		return x.AllFeatures
+	}
+	return false
+}
+
 // A header of a record.
 type Header struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2059,7 +2080,12 @@ type PushResponse struct {
 	// Whether the event is known to be late. It is then in the log, but in no feature.
 	Late bool `protobuf:"varint,8,opt,name=late,proto3" json:"late,omitempty"`
 	// As in `GetFeaturesResponse`, for the source.
-	Deprecations  []string `protobuf:"bytes,9,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
+	Deprecations []string `protobuf:"bytes,9,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
+	// The requested views that `before` and `after` lack, because they do not take the event. A client shows each once.
+	OmittedViews []string `protobuf:"bytes,10,rep,name=omitted_views,json=omittedViews,proto3" json:"omitted_views,omitempty"`
+	// Confirms that all requested views are returned, as `PushRequest.all_features` or `push_returns: all` demands. Nodes
+	// of earlier releases ignore that request, and never set this.
+	AllFeatures   bool `protobuf:"varint,11,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2155,6 +2181,20 @@ func (x *PushResponse) GetDeprecations() []string {
 		return x.Deprecations
 	}
 	return nil
+}
+
+func (x *PushResponse) GetOmittedViews() []string {
+	if x != nil {
+		return x.OmittedViews
+	}
+	return nil
+}
+
+func (x *PushResponse) GetAllFeatures() bool {
+	if x != nil {
+		return x.AllFeatures
+	}
+	return false
 }
 
 type PushManyRequest struct {
@@ -2869,9 +2909,11 @@ type SourceDescription struct {
 	// Of a derived source that is in force. `fields` has each result that it uses, as LOOKUP.RESULT.
 	Lookups []*LookupDescription `protobuf:"bytes,9,rep,name=lookups,proto3" json:"lookups,omitempty"`
 	// The fields that identify a row, if each record replaces one.
-	RowKey        []string `protobuf:"bytes,10,rep,name=row_key,json=rowKey,proto3" json:"row_key,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RowKey []string `protobuf:"bytes,10,rep,name=row_key,json=rowKey,proto3" json:"row_key,omitempty"`
+	// Whether the source has `push_returns: all`.
+	PushReturnsAll bool `protobuf:"varint,11,opt,name=push_returns_all,json=pushReturnsAll,proto3" json:"push_returns_all,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SourceDescription) Reset() {
@@ -2972,6 +3014,13 @@ func (x *SourceDescription) GetRowKey() []string {
 		return x.RowKey
 	}
 	return nil
+}
+
+func (x *SourceDescription) GetPushReturnsAll() bool {
+	if x != nil {
+		return x.PushReturnsAll
+	}
+	return false
 }
 
 type LookupDescription struct {
@@ -3096,9 +3145,11 @@ type ViewDescription struct {
 	Entity   string                 `protobuf:"bytes,3,opt,name=entity,proto3" json:"entity,omitempty"`
 	JoinKeys []string               `protobuf:"bytes,4,rep,name=join_keys,json=joinKeys,proto3" json:"join_keys,omitempty"`
 	// In the order of replies.
-	Features      []*TypedName `protobuf:"bytes,5,rep,name=features,proto3" json:"features,omitempty"`
-	Request       []*TypedName `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
-	Metadata      *Metadata    `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Features []*TypedName `protobuf:"bytes,5,rep,name=features,proto3" json:"features,omitempty"`
+	Request  []*TypedName `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
+	Metadata *Metadata    `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// Whether the view has a `where`, and so may not take an event of its source.
+	HasFilter     bool `protobuf:"varint,8,opt,name=has_filter,json=hasFilter,proto3" json:"has_filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3180,6 +3231,13 @@ func (x *ViewDescription) GetMetadata() *Metadata {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *ViewDescription) GetHasFilter() bool {
+	if x != nil {
+		return x.HasFilter
+	}
+	return false
 }
 
 // A view that is computed from other views at read time. It is read like any other.
@@ -3661,7 +3719,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x14newest_events_micros\x18\x03 \x03(\x12R\x12newestEventsMicros\x12\x16\n" +
 	"\x06epochs\x18\x04 \x03(\x04R\x06epochs\x12\x16\n" +
 	"\x06tokens\x18\x05 \x03(\rR\x06tokens\x12)\n" +
-	"\x10staleness_micros\x18\x06 \x03(\x03R\x0fstalenessMicros\"\xcc\x02\n" +
+	"\x10staleness_micros\x18\x06 \x03(\x03R\x0fstalenessMicros\"\x82\x03\n" +
 	"\x13GetFeaturesResponse\x129\n" +
 	"\bfeatures\x18\x01 \x03(\v2\x1d.featuregrid.v1.FeatureColumnR\bfeatures\x120\n" +
 	"\x05views\x18\x02 \x03(\v2\x1a.featuregrid.v1.ViewColumnR\x05views\x12#\n" +
@@ -3669,7 +3727,8 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x06tokens\x18\x04 \x03(\v2\x15.featuregrid.v1.TokenR\x06tokens\x12\x18\n" +
 	"\asources\x18\x05 \x03(\tR\asources\x126\n" +
 	"\x06packed\x18\x06 \x01(\v2\x1e.featuregrid.v1.PackedFeaturesR\x06packed\x12\"\n" +
-	"\fdeprecations\x18\a \x03(\tR\fdeprecations\"\xc7\x03\n" +
+	"\fdeprecations\x18\a \x03(\tR\fdeprecations\x124\n" +
+	"\x16missing_request_values\x18\b \x03(\tR\x14missingRequestValues\"\xc7\x03\n" +
 	"\x0ePackedFeatures\x12\x1a\n" +
 	"\bentities\x18\x01 \x01(\rR\bentities\x12\x16\n" +
 	"\x06layout\x18\x02 \x01(\x06R\x06layout\x127\n" +
@@ -3693,7 +3752,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x06FLOATS\x10\x03\x12\t\n" +
 	"\x05BOOLS\x10\x04\x12\v\n" +
 	"\aVECTORS\x10\x05\x12\t\n" +
-	"\x05OTHER\x10\x06\"\x91\x02\n" +
+	"\x05OTHER\x10\x06\"\xb4\x02\n" +
 	"\vPushRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x15\n" +
@@ -3702,12 +3761,13 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\aservice\x18\x05 \x01(\tR\aservice\x127\n" +
 	"\arequest\x18\x06 \x03(\v2\x1d.featuregrid.v1.RequestColumnR\arequest\x120\n" +
 	"\aheaders\x18\a \x03(\v2\x16.featuregrid.v1.HeaderR\aheaders\x12\x16\n" +
-	"\x06delete\x18\b \x01(\bR\x06deleteB\x06\n" +
+	"\x06delete\x18\b \x01(\bR\x06delete\x12!\n" +
+	"\fall_features\x18\t \x01(\bR\vallFeaturesB\x06\n" +
 	"\x04_key\"A\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xde\x02\n" +
+	"\x06_value\"\xa6\x03\n" +
 	"\fPushResponse\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12+\n" +
@@ -3717,7 +3777,10 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x05after\x18\x06 \x01(\v2#.featuregrid.v1.GetFeaturesResponseR\x05after\x12\x18\n" +
 	"\awarning\x18\a \x01(\tR\awarning\x12\x12\n" +
 	"\x04late\x18\b \x01(\bR\x04late\x12\"\n" +
-	"\fdeprecations\x18\t \x03(\tR\fdeprecations\"^\n" +
+	"\fdeprecations\x18\t \x03(\tR\fdeprecations\x12#\n" +
+	"\romitted_views\x18\n" +
+	" \x03(\tR\fomittedViews\x12!\n" +
+	"\fall_features\x18\v \x01(\bR\vallFeatures\"^\n" +
 	"\x0fPushManyRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x123\n" +
 	"\x06events\x18\x02 \x03(\v2\x1b.featuregrid.v1.PushedEventR\x06events\"x\n" +
@@ -3787,7 +3850,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Y\n" +
 	"\rNamedMetadata\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
-	"\bmetadata\x18\x02 \x01(\v2\x18.featuregrid.v1.MetadataR\bmetadata\"\xa9\x03\n" +
+	"\bmetadata\x18\x02 \x01(\v2\x18.featuregrid.v1.MetadataR\bmetadata\"\xd3\x03\n" +
 	"\x11SourceDescription\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x123\n" +
@@ -3799,7 +3862,8 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x06parent\x18\b \x01(\tR\x06parent\x12;\n" +
 	"\alookups\x18\t \x03(\v2!.featuregrid.v1.LookupDescriptionR\alookups\x12\x17\n" +
 	"\arow_key\x18\n" +
-	" \x03(\tR\x06rowKey\";\n" +
+	" \x03(\tR\x06rowKey\x12(\n" +
+	"\x10push_returns_all\x18\v \x01(\bR\x0epushReturnsAll\";\n" +
 	"\x11LookupDescription\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\tR\x04view\"T\n" +
@@ -3807,7 +3871,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x03(\tR\x04path\x12\x1d\n" +
 	"\n" +
-	"has_format\x18\x03 \x01(\bR\thasFormat\"\x94\x02\n" +
+	"has_format\x18\x03 \x01(\bR\thasFormat\"\xb3\x02\n" +
 	"\x0fViewDescription\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
@@ -3815,7 +3879,9 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\tjoin_keys\x18\x04 \x03(\tR\bjoinKeys\x125\n" +
 	"\bfeatures\x18\x05 \x03(\v2\x19.featuregrid.v1.TypedNameR\bfeatures\x123\n" +
 	"\arequest\x18\x06 \x03(\v2\x19.featuregrid.v1.TypedNameR\arequest\x124\n" +
-	"\bmetadata\x18\a \x01(\v2\x18.featuregrid.v1.MetadataR\bmetadata\"\xa1\x02\n" +
+	"\bmetadata\x18\a \x01(\v2\x18.featuregrid.v1.MetadataR\bmetadata\x12\x1d\n" +
+	"\n" +
+	"has_filter\x18\b \x01(\bR\thasFilter\"\xa1\x02\n" +
 	"\x15JoinedViewDescription\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\x05joins\x18\x02 \x03(\v2\x1f.featuregrid.v1.JoinDescriptionR\x05joins\x12\x1b\n" +

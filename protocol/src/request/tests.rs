@@ -160,3 +160,32 @@ fn every_json_kind_is_converted() {
     let want = ["null", "true", "false", "-12.50", "1e400", "\"aé\"", composite, composite, composite];
     assert_eq!(texts.map(read), want);
 }
+
+#[test]
+fn implied_values_fill_only_the_columns_that_were_not_sent() {
+    let plan = plan();
+    let sent = [RawRequestColumn { name: "country", values: vec![RawRequestValue::Null] }];
+    let mut columns = values(&plan, &[0], 1, &sent).unwrap().remove(0);
+    let implied = |declared: &RequestValue| (declared.name != "vip").then(|| vec![RawRequestValue::Text("7".into())]);
+
+    // 7 is no timestamp.
+    assert_eq!(fill(plan.reads().readable(0), &mut columns, implied), ["at", "vip"]);
+    let filled = [0, 1, 2, 4].map(|index| columns.row(0).get(index).clone());
+    let [amount, items] = [700, 7].map(TypedRequestValue::Number);
+    assert_eq!(filled, [amount, TypedRequestValue::Null, TypedRequestValue::Null, items]);
+}
+
+#[test]
+fn joined_result_needs_the_request_values_of_its_inputs_and_keys() {
+    let more = "    derived: { twice: request.amount * 2 }
+joined_views:
+  both:
+    request: { other: text, tip: int }
+    joins: { own: one, theirs: { view: two, key: { user_id: request.other } } }
+    derived: { plain: own.n, tipped: plain + request.tip, keyed: theirs.twice }
+";
+    let plan = compile(&format!("{DEFINITIONS}{more}"), "p", None, ControlIndex(0)).unwrap();
+    let needed = |entry| Vec::from_iter(needed_names(&plan, plan.reads().results_of_entry(entry).unwrap()));
+    assert!(needed("one").is_empty() && needed("both:plain").is_empty());
+    assert_eq!((needed("both:tipped"), needed("both:keyed")), (vec!["tip"], vec!["amount", "other"]));
+}

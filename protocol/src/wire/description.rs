@@ -9,8 +9,8 @@ use super::v1::{
 };
 use crate::expression::ValueType;
 use crate::plan::{
-    DeclaredMetadata, FieldPlan, JoinPlan, JoinedViewPlan, ObjectKind, PathStep, Plan, ReadableView, RecordPart,
-    RequestValue, ResultType, ServicePlan, SourcePlan, ViewPlan,
+    DeclaredMetadata, FieldPlan, JoinPlan, JoinedViewPlan, ObjectKind, PathStep, Plan, PushReturns, ReadableView,
+    RecordPart, RequestValue, ResultType, ServicePlan, SourcePlan, ViewPlan,
 };
 
 impl From<&Plan> for Description {
@@ -66,6 +66,7 @@ fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescripti
         event_timestamp: Some(describe_field(&source.event_timestamp)),
         event_id: source.event_id.as_ref().map(describe_field),
         is_table: source.is_table(),
+        push_returns_all: source.push.returns == PushReturns::All,
         row_key: source.row_key().iter().flat_map(|key| &key.parts).map(|(name, _)| name.clone()).collect(),
         metadata: plan.metadata.of(ObjectKind::Source, &source.name).map(Into::into),
         parent: derived.map(|derived| derived.parent_name.clone()).unwrap_or_default(),
@@ -98,6 +99,7 @@ fn describe_view(plan: &Plan, view: &ViewPlan) -> ViewDescription {
         features: describe_results(plan, ReadableView::Stored(view)),
         request: describe_request(&view.request),
         metadata: plan.metadata.of(ObjectKind::View, &view.name).map(Into::into),
+        has_filter: view.filter.is_some(),
     }
 }
 

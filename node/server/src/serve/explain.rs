@@ -37,16 +37,17 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{ObjectKind, Plan, ReadableView};
 use featuregrid_protocol::position::LogCursor;
-use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use featuregrid_protocol::wire::v1;
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
+use super::request_values::CallRequestValues;
 use super::requested::find_with_advice;
 use super::rights::CallerRights;
-use super::service::{read_status, sent};
+use super::service::read_status;
 use crate::explain::{ScanBounds, ScanReport, scan};
 use crate::node::Node;
 
@@ -169,8 +170,7 @@ impl Explainer<'_> {
         let mut reply = match plan.reads().readable(view) {
             ReadableView::Joined(_) => joined::explain(self, view).await?,
             ReadableView::Stored(_) => {
-                // The request values for one view and one entity.
-                let sent = sent(&plan, &[view], 1, &request.request)?.remove(0);
+                let sent = self.request_values(vec![view])?.remove(0);
                 let query = ExplainQuery { result: self.result, ..self.query(view, self.key_of(view), sent) };
                 let explanation = self.entity(view, &query).await?;
                 let mut reply = reply::of_entity(self, view, &explanation);
@@ -190,6 +190,13 @@ impl Explainer<'_> {
             reply.values.clear();
         }
         Ok(reply)
+    }
+
+    /// The request values of each of `views`, for the one entity.
+    fn request_values(&self, views: Vec<usize>) -> Result<Vec<TypedRequestColumns>, Status> {
+        let sent = CallRequestValues::sent(&self.plan, views, 1, &self.request.request)?;
+        let key = |name: &str| Some(vec![RawRequestValue::Text(self.request.keys.get(name)?.into())]);
+        Ok(sent.fill(|_, declared| key(&declared.name)).columns)
     }
 
     fn key_of(&self, view: usize) -> Vec<u8> {

@@ -1,10 +1,11 @@
 //! Feast's HTTP read API, for unmodified Feast clients (`online_store: remote`). It uses the same read path as gRPC.
 //!
-//! Parts: routes, the read with its limits, request parsing, the resolved names, reply encoding, and errors in Feast's
-//! format.
+//! Parts: routes, the read with its limits, request parsing, the resolved names, reply encoding, flags, and errors in
+//! Feast's format.
 
 mod http;
 mod error;
+mod flags;
 mod names;
 mod read;
 mod reply;

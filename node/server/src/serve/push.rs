@@ -1,6 +1,7 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it.
 //!
 //! 1. `check` decodes the event, and rejects it if it is invalid or dated before 1980. A late event passes.
+//!    `event` finds its keys and request values.
 //! 2. `stage` appends the event, and remembers this so that a later error can tell the caller.
 //! 3. The features are read as soon as the event is applied.
 //! 4. `lateness` finds out whether the event came too late to count.
@@ -8,6 +9,7 @@
 //! `table` pushes a row of a table instead, and `many` a batch of events.
 
 mod check;
+mod event;
 mod many;
 mod table;
 mod lateness;
@@ -19,109 +21,45 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
-use featuregrid_actors::decode::DecodedField;
 use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::convert::encode;
-use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
-use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan, SourceKind};
+use featuregrid_protocol::plan::{ObjectKind, Plan, PushReturns, SourceKind};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
-use featuregrid_protocol::row::{Position, RowBatch};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::{self, v1};
 use prost::Message as _;
 use tonic::{Code, Status};
 
-use self::check::{CheckedEvent, EventChecker, new_record};
+use self::check::new_record;
+use self::event::DecodedEvent;
 use self::lateness::PushLateness;
 pub(super) use self::many::push_many;
 use self::stage::PushStage;
+use super::request_values::CallRequestValues;
 use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
 use super::response::{ReplyLayout, ReplyOptions};
 use super::rights::CallerRights;
-use super::service::{read_status, sent};
+use super::service::read_status;
 use crate::joins::{ReadConditions, ViewGroup};
 use crate::node::Node;
 use crate::routing::ReadError;
-
-struct DecodedEvent {
-    /// The event time. If the source explodes a list in the record into several rows, that of the newest row.
-    ts: Timestamp,
-    /// The event time of the oldest row.
-    oldest: Timestamp,
-    /// The canonical key bytes for each view that accepts the event.
-    keys: Vec<(usize, Arc<[u8]>)>,
-    /// The values that can be join keys, by name: those of the views that accept the event, and the declared fields.
-    named_keys: BTreeMap<String, String>,
-    warnings: Vec<String>,
-}
-
-impl DecodedEvent {
-    fn add_keys(&mut self, plan: &Plan, rows: &RowBatch) {
-        self.keys.extend(rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))));
-        // In reverse order, so that the first row wins if several have a join key of the same name.
-        for (view, key) in self.keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
-            self.named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
-        }
-    }
-
-    /// The key of the event's first row in `view`; `None` if the view has not accepted the event.
-    fn key_in(&self, view: usize) -> Option<Arc<[u8]>> {
-        self.keys.iter().find(|(key_view, _)| *key_view == view).map(|(_, key)| Arc::clone(key))
-    }
-
-    /// Whether the event names an entity to read in `view`. A joined view or a table needs all its join keys among the
-    /// event's values. Any other view must have accepted the event.
-    fn has_entity_in(&self, plan: &Plan, view: usize) -> bool {
-        match plan.reads().joined_view(view) {
-            Some(joined) => joined.keys.iter().all(|name| self.named_keys.contains_key(name)),
-            None if plan.views[view].table.is_some() => {
-                plan.views[view].keys.iter().all(|(name, _)| self.named_keys.contains_key(name))
-            }
-            None => self.key_in(view).is_some(),
-        }
-    }
-
-    /// Adds the keys for those of `views` whose source is derived from the pushed `source`. These keys are known only
-    /// after the derived source's loader has made the lookups for the event at `at`, so this waits for the loader.
-    async fn add_derived_keys(
-        &mut self,
-        node: &Node,
-        plan: &Arc<Plan>,
-        source: SourceId,
-        views: &[usize],
-        at: Position,
-        deadline: Instant,
-    ) -> Result<(), Status> {
-        let read_sources: BTreeSet<SourceId> =
-            views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
-        for derived in read_sources.into_iter().filter(|id| *id != source && plan.sources.root_source(*id) == source) {
-            let rows = node.derived.rows_of(plan, at.partition.in_source(derived), at.offset, deadline).await;
-            let rows = rows.ok_or_else(|| read_failure_status(ReadError::Behind))?;
-            self.add_keys(plan, &rows);
-            let name = &plan.sources[derived].name;
-            if rows.is_empty() {
-                self.warnings.push(format!(
-                    "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
-                ));
-            }
-        }
-        Ok(())
-    }
-}
 
 /// The features that a push asks for.
 struct PushRead<'a> {
     caller: &'a CallerIdentity,
     requested: &'a RequestedResults,
     service: &'a str,
-    /// The request values (inputs of formulas that the client sends), by view.
-    sent: &'a BTreeMap<usize, TypedRequestColumns>,
+    /// The requested views that are returned.
+    selections: Vec<ResultSelection>,
+    /// The request values by view, for the reads before and after the event.
+    request_values: BTreeMap<usize, TypedRequestColumns>,
+    /// The request values that nothing supplies.
+    unsupplied: BTreeSet<&'a str>,
 }
 
 pub(super) async fn push(
@@ -169,15 +107,17 @@ async fn push_in_stages(
         (true, true) => RequestedResults::default(),
         _ => RequestedResults::of(&plan, &request.views, &request.service)?,
     };
-    let views = JoinedRead::new(&plan, requested.selections()).views();
-    // The client sends the request values of one entity. Both reads, before and after the event, need a copy.
-    let request_values = sent(&plan, &views, 1, &request.request)?;
-    let values_by_view: BTreeMap<usize, TypedRequestColumns> =
-        views.iter().zip(request_values).map(|(view, values)| (*view, values.repeated(2))).collect();
+    let whole_read = JoinedRead::new(&plan, requested.selections());
+    let views = whole_read.views();
+    let request_values = CallRequestValues::sent(&plan, views.clone(), 1, &request.request)?;
+    let returns = if request.all_features { PushReturns::All } else { plan.sources[source].push.returns };
+    if returns == PushReturns::All {
+        event::require_keys(&plan, source, &whole_read)?;
+    }
 
     let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
     let mut record = new_record(node, &plan, source, event)?;
-    let mut decoded = decode_event(node, &plan, &mut record, deadline).await?;
+    let mut decoded = DecodedEvent::new(node, &plan, &mut record, &views, deadline).await?;
     let bypasses_lateness = record.admit;
     let log_timestamp = record.timestamp;
     // Ingest does not report lateness per event, so it is inferred from the partition's position before and after.
@@ -189,15 +129,20 @@ async fn push_in_stages(
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     decoded.add_derived_keys(node, &plan, source, &views, at, deadline).await?;
 
-    let (before, after) = read_before_and_after(
-        node,
-        &plan,
-        PushRead { caller, requested: &requested, service: &request.service, sent: &values_by_view },
-        &decoded,
-        &token,
-        deadline,
-    )
-    .await?;
+    let is_returned =
+        |selection: &ResultSelection| returns == PushReturns::All || decoded.matches(&plan, selection.view);
+    let (selections, omitted): (Vec<_>, Vec<_>) = requested.selections().into_iter().partition(is_returned);
+    let CallRequestValues { columns, unsupplied, .. } =
+        request_values.fill(|view, declared| Some(vec![decoded.request_value(view, &declared.name)?]));
+    let read = PushRead {
+        caller,
+        requested: &requested,
+        service: &request.service,
+        selections,
+        request_values: views.into_iter().zip(columns.iter().map(|values| values.repeated(2))).collect(),
+        unsupplied,
+    };
+    let (before, after) = read_before_and_after(node, &plan, read, &decoded, &token, deadline).await?;
 
     let positions_after = lateness::positions(node, &token, deadline).await;
     let history = node.plans.history();
@@ -221,6 +166,11 @@ async fn push_in_stages(
         warning: warnings.join("; "),
         deprecations: deprecations(&plan, &source_plan.name),
         late: !matches!(lateness, PushLateness::InTime | PushLateness::Unknown),
+        omitted_views: omitted
+            .iter()
+            .map(|selection| plan.reads().readable(selection.view).name().to_owned())
+            .collect(),
+        all_features: returns == PushReturns::All,
     })
 }
 
@@ -250,36 +200,6 @@ fn require_running(node: &Node, partition: PartitionId) -> Result<(), Status> {
     node.progress.halted(partition).map_or(Ok(()), halted)
 }
 
-/// Checks the event as if it were the first of a partition, and finds its entities.
-async fn decode_event(
-    node: &Node,
-    plan: &Arc<Plan>,
-    new: &mut NewRecord,
-    deadline: Instant,
-) -> Result<DecodedEvent, Status> {
-    let mut checker = EventChecker::new(plan, new.source);
-    checker.load_schemas(node, new, deadline).await?;
-
-    let declared = &plan.sources[new.source].fields;
-    // The declared fields of the first row, as join key values by name.
-    let mut fields = None;
-    let checked = checker.check(new, |event| {
-        let key = |(field, value): (&FieldPlan, &DecodedField<'_>)| {
-            Some((field.name.clone(), value.key(field)?.into_owned()))
-        };
-        fields.get_or_insert_with(|| declared.iter().zip(event.fields).filter_map(key).collect());
-    });
-    let CheckedEvent { chunk, warnings, .. } = checked.map_err(Status::invalid_argument)?;
-    let rows = chunk.rows;
-
-    // The maximum stays `Timestamp::MIN` if the record explodes an empty list, and so has no event time.
-    let ts = if chunk.max_after == Timestamp::MIN { new.timestamp } else { chunk.max_after };
-    let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-    let mut decoded = DecodedEvent { ts, oldest, keys: Vec::new(), named_keys: fields.unwrap_or_default(), warnings };
-    decoded.add_keys(plan, &rows);
-    Ok(decoded)
-}
-
 /// The status for a read that failed after the event was appended. The message omits the advice of a [`ReadError`] to
 /// try again, because a second push would repeat the event.
 fn read_failure_status(error: ReadError) -> Status {
@@ -305,10 +225,7 @@ fn group_by_key(
 ) -> Vec<ViewGroup> {
     let mut groups: Vec<ViewGroup> = Vec::new();
     for (selection, values) in selections.iter().cloned().zip(request_values.iter().cloned()) {
-        let view = &plan.views[selection.view];
-        let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
-        let key =
-            decoded.key_in(selection.view).unwrap_or_else(|| plan.key_encoder().encode_read_key(view, named).into());
+        let key = decoded.key_for(plan, selection.view);
         match groups.iter_mut().find(|group| group.keys[0] == key) {
             Some(group) => {
                 group.selections.push(selection);
@@ -321,19 +238,19 @@ fn group_by_key(
     groups
 }
 
-/// Reads the event's entity in every requested view, at the event time and a microsecond later, from the same state.
+/// Reads the event's entity in every returned view, at the event time and a microsecond later, from the same state.
 /// With `explode`, reads the entity of the view's first row, before and after all rows.
 async fn read_before_and_after(
     node: &Arc<Node>,
     plan: &Plan,
-    PushRead { caller, requested, service, sent }: PushRead<'_>,
+    PushRead { caller, requested, service, selections, request_values, unsupplied }: PushRead<'_>,
     decoded: &DecodedEvent,
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
-    let has_entity = |selection: &ResultSelection| decoded.has_entity_in(plan, selection.view);
-    let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
-    let sent_in_read_order: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
+    let read = JoinedRead::new(plan, selections);
+    let sent_in_read_order: Vec<TypedRequestColumns> =
+        read.views().iter().map(|view| request_values[view].clone()).collect();
     let groups = group_by_key(plan, decoded, &read.direct, &sent_in_read_order);
 
     // A read counts only the events before its time, so the first read excludes the event and the second includes it.
@@ -368,7 +285,8 @@ async fn read_before_and_after(
             layout.resolved.sample(node, plan, answers);
         }
         let mut reply = Vec::new();
-        layout.write(&mut reply, node, plan, answers, ReplyOptions { needs_types: true, ..ReplyOptions::default() });
+        let options = ReplyOptions { needs_types: true, ..ReplyOptions::default() };
+        layout.write(&mut reply, node, plan, answers, options, |name| unsupplied.contains(name));
         v1::GetFeaturesResponse::decode(reply.as_slice()).map_err(wire::malformed)
     });
     Ok((before?, after?))

@@ -127,7 +127,7 @@ impl ReadAttempt<'_> {
             .map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
     }
 
-    fn reply(&self, answers: AnswerColumns<'_>) -> Result<Vec<u8>, Status> {
+    fn reply(&self, answers: AnswerColumns<'_>, is_unsupplied: impl Fn(&str) -> bool) -> Result<Vec<u8>, Status> {
         let Self { node, plan, layout, .. } = *self;
         // The size of texts and lists is known only now, so their memory is reserved separately.
         let variable_bytes = layout.resolved.variable_bytes(answers);
@@ -141,6 +141,6 @@ impl ReadAttempt<'_> {
         }
 
         let capacity = layout.capacity(answers.rows(), self.options()) + variable_bytes;
-        Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options())))
+        Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options(), is_unsupplied)))
     }
 }

@@ -13,6 +13,7 @@ use featuregrid_admission::ReplySize;
 use featuregrid_protocol::expression::{ResultType, ValueType};
 use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::request;
 use featuregrid_protocol::value::{CompactValue, Value};
 
 use super::requested::RequestedResults;
@@ -39,6 +40,8 @@ pub(super) struct ResolvedRead {
     pub(super) has_keyless_view: bool,
     /// The columns in the order of the reply.
     pub(super) columns: Vec<ReplyColumn>,
+    /// The names of the request values that the columns are computed from.
+    needed_request_values: Vec<String>,
     /// The size of the answers for one entity.
     answers: ReplySize,
     /// The size of the vectors of one entity.
@@ -107,7 +110,9 @@ impl ResolvedRead {
         let second_round =
             joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
         let type_of = |column: &ReplyColumn| plan.reads().readable(column.view).result_type(column.result);
+        let results = columns.iter().map(|&ReplyColumn { view, result, .. }| ServiceResult { view, result });
         Self {
+            needed_request_values: request::needed_names(plan, results).into_iter().map(str::to_owned).collect(),
             answers: answer_size(plan, selections().chain(second_round)),
             vector_bytes: columns.iter().map(|column| type_of(column).vector_bytes()).sum(),
             variable_bytes_max: columns.iter().map(|column| variable_bytes_max(plan, column.view, column.result)).sum(),
@@ -131,6 +136,11 @@ impl ResolvedRead {
 
     pub(super) fn deprecations(&self, plan: &Plan) -> Vec<String> {
         plan.reads().deprecations(&self.requested.results, &self.service)
+    }
+
+    /// The request values that a column needs, among those that are `unsupplied`.
+    pub(super) fn missing_request_values(&self, is_unsupplied: impl Fn(&str) -> bool) -> Vec<&str> {
+        self.needed_request_values.iter().map(String::as_str).filter(|name| is_unsupplied(name)).collect()
     }
 
     /// Records that the caller has read these features. Not inlined, so that a profile shows the cost.

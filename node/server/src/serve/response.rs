@@ -30,6 +30,7 @@ use crate::telemetry::feature_status;
 const CONTROL_INDEX: u8 = 3;
 const SOURCES: u8 = 5;
 const DEPRECATIONS: u8 = 7;
+const MISSING_REQUEST_VALUES: u8 = 8;
 /// The estimated overhead of a column or a view: field keys, lengths and a short token.
 const OVERHEAD_BYTES: usize = 16;
 
@@ -122,7 +123,7 @@ impl ReplyLayout {
         self.packed_heads.len() + self.heads.len() * OVERHEAD_BYTES + rows * self.resolved.size(options.width()).fixed
     }
 
-    /// Appends the message to `out`, and counts its statuses.
+    /// Appends the message to `out`, and counts its statuses. `is_unsupplied` tests the name of a request value.
     pub(super) fn write(
         &self,
         out: &mut Vec<u8>,
@@ -130,6 +131,7 @@ impl ReplyLayout {
         plan: &Plan,
         answers: AnswerColumns<'_>,
         options: ReplyOptions,
+        is_unsupplied: impl Fn(&str) -> bool,
     ) {
         let counters = node.metrics.feature_status(plan);
         self.write_features(out, answers, options, |view, counts| feature_status::add(&counters, view, counts));
@@ -139,6 +141,9 @@ impl ReplyLayout {
             out.extend_from_slice(&self.sources);
         }
         out.extend_from_slice(&self.deprecations);
+        for name in self.resolved.missing_request_values(is_unsupplied) {
+            out.bytes(MISSING_REQUEST_VALUES, name.as_bytes());
+        }
     }
 
     /// Whether the reply includes types and source names, with which a client can decode it without calling `Describe`.

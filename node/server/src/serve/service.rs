@@ -8,8 +8,6 @@ use axum::http::{HeaderMap, HeaderName};
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_admission::ReadRefusal;
 use featuregrid_base::clock;
-use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_grid_server::FeatureGrid;
@@ -132,24 +130,6 @@ pub(super) fn outcome<T>(answer: &Result<T, Status>) -> RequestOutcome {
         Err(Code::Unavailable) => RequestOutcome::Unavailable,
         Err(_) => RequestOutcome::Error,
     }
-}
-
-/// The request values of a call (the inputs of formulas that the client sends), for each of `views`.
-pub(super) fn sent(
-    plan: &Plan,
-    views: &[usize],
-    entities: usize,
-    columns: &[v1::RequestColumn],
-) -> Result<Vec<TypedRequestColumns>, Status> {
-    if columns.is_empty() {
-        return Ok(vec![TypedRequestColumns::default(); views.len()]);
-    }
-    let values = || {
-        request::check_count(columns.len(), entities)?;
-        let columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
-        request::values(plan, views, entities, &columns)
-    };
-    values().map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 pub(super) fn read_status(error: ReadError) -> Status {

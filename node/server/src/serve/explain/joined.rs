@@ -27,7 +27,6 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::{Explainer, reply};
-use crate::serve::service::sent;
 
 /// The entity that one join has read.
 struct JoinedEntity {
@@ -50,8 +49,7 @@ pub(super) async fn explain(explainer: &mut Explainer<'_>, view: usize) -> Resul
 
     // The joined view and each view that it joins have their own request values, for a single row.
     let views = joined_read.views();
-    let row_count = 1;
-    let request_columns = sent(&plan, &views, row_count, &request.request)?;
+    let request_columns = explainer.request_values(views.clone())?;
     let request_values: BTreeMap<_, _> = views.into_iter().zip(request_columns).collect();
     let request_row = request_values[&view].row(0);
 

@@ -3,6 +3,7 @@
 //! One timeout covers receiving the body, waiting for admission and the read. A reply has a single evaluation time,
 //! returned in the header `featuregrid-instant`; `featuregrid get --as-of` with that time returns the same values.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use futures_util::FutureExt as _;
 use tracing::Instrument as _;
 
 use super::error::FeastError;
+use super::flags::{FeastFlags, FlagDetail};
 use super::http::JSON;
 use super::names::FeastNames;
 use super::reply;
@@ -42,6 +44,8 @@ use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 const DEPRECATIONS_HEADER: HeaderName = HeaderName::from_static("featuregrid-deprecated");
+const FLAGS_HEADER: HeaderName = HeaderName::from_static("featuregrid-flags");
+const MISSING_VALUES_HEADER: HeaderName = HeaderName::from_static("featuregrid-missing-request-values");
 const TIMEOUT: Duration = FEAST_REQUEST_TIME_MAX.to_duration();
 /// The read times out this much earlier than the request, so that the client gets the specific error.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
@@ -55,6 +59,8 @@ struct FeastAnswer {
     evaluation_time: Timestamp,
     reply: String,
     deprecations: Option<HeaderValue>,
+    flags: FeastFlags,
+    missing_request_values: Vec<String>,
 }
 
 pub(super) fn handler(node: Arc<Node>) -> ReadHandler {
@@ -84,25 +90,33 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
 async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
     // The ticket is the read's place in admission control, and accounts for its memory.
     let ticket = state.node.router.admission().ticket(unsent.class(), TIMEOUT);
-    let (Parts { extensions, .. }, request_body) = request.into_parts();
+    let (Parts { extensions, uri, .. }, request_body) = request.into_parts();
     let caller = CallerIdentity::of(&extensions);
     let request_body = receive(request_body, FEAST_BODY_BYTES_MAX, &ticket).await?;
 
     // The future is boxed, because each enclosing future would otherwise copy its state.
     let answered = tokio::time::timeout_at(
         ticket.expires().into(),
-        ticket.run(|| answer(state, caller, &request_body, &ticket).boxed()),
+        ticket.run(|| answer(state, caller, &request_body, FlagDetail::of(&uri), &ticket).boxed()),
     );
-    let FeastAnswer { evaluation_time, reply, deprecations } = answered.await.map_err(|_| ReceiveError::Slow)??;
+    let FeastAnswer { evaluation_time, reply, deprecations, flags, missing_request_values } =
+        answered.await.map_err(|_| ReceiveError::Slow)??;
 
     let reply_body = Body::new(ReplyBody::new(reply.into_bytes(), ReplyProtocol::Http, &ticket, unsent));
     Ok((
         JSON,
         [(EVALUATION_TIME_HEADER, reply::format_timestamp(evaluation_time))],
         deprecations.map(|value| [(DEPRECATIONS_HEADER, value)]),
+        names_header(FLAGS_HEADER, &flags.names().collect::<Vec<_>>()),
+        names_header(MISSING_VALUES_HEADER, &missing_request_values),
         reply_body,
     )
         .into_response())
+}
+
+/// A header with a list of names; `None` if there are none.
+fn names_header(header: HeaderName, names: &[impl Borrow<str>]) -> Option<[(HeaderName, String); 1]> {
+    (!names.is_empty()).then(|| [(header, names.join(","))])
 }
 
 /// Parses the request, reads its features and encodes the reply. The memory of the reply is reserved in two steps: an
@@ -111,6 +125,7 @@ async fn answer(
     HandlerState { node, names }: &HandlerState,
     caller: &CallerIdentity,
     body: &[u8],
+    detail: FlagDetail,
     ticket: &Arc<ReadTicket>,
 ) -> Result<FeastAnswer, FeastError> {
     let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
@@ -146,8 +161,11 @@ async fn answer(
         node.sinks.log_answers(&plan, &answers);
         resolved.sample(node, &plan, columns);
         resolved.record_use(node, &plan, caller);
-        let reply = reply::encode(&query, columns, variable_bytes, &node.metrics.feature_status(&plan));
-        return Ok(FeastAnswer { evaluation_time, reply, deprecations: query.names.deprecations.clone() });
+        let (reply, flags) =
+            reply::encode(&query, columns, variable_bytes, detail, &node.metrics.feature_status(&plan));
+        let deprecations = query.names.deprecations.clone();
+        let missing_request_values = query.missing_request_values.clone();
+        return Ok(FeastAnswer { evaluation_time, reply, deprecations, flags, missing_request_values });
     }
 }
 

@@ -15,6 +15,7 @@ use std::fmt::Write as _;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{CompactReading, CompactValue, Value, ValueStatus};
 
+use super::flags::{FeastFlags, FlagDetail};
 use super::request::FeastQuery;
 use crate::serve::decimal::{WholeDecimal, write_decimal};
 use crate::serve::resolved::{AnswerColumns, EncodedWidth, ReplyColumn};
@@ -27,25 +28,28 @@ pub(super) const WIDTH: EncodedWidth = EncodedWidth { value: 64, vector_number: 
 /// The size of the keys and brackets of a column.
 const COLUMN_BYTES: usize = 64;
 
-/// Encodes a reply, and counts its statuses. `variable_bytes` is the size of its texts and lists.
+/// Encodes a reply, and counts its statuses. `variable_bytes` is the size of its texts and lists. Also returns
+/// the flags that occur.
 pub(super) fn encode(
     query: &FeastQuery<'_>,
     answers: AnswerColumns<'_>,
     variable_bytes: usize,
+    detail: FlagDetail,
     counters: &FeatureStatusCounters,
-) -> String {
+) -> (String, FeastFlags) {
     let resolved = &query.names.resolved;
     let fixed_bytes = query.names.encoded.len() + (1 + query.entities.len() + resolved.columns.len()) * COLUMN_BYTES;
     let row_bytes = resolved.size(WIDTH).fixed + query.entities.len() * WIDTH.value;
     let mut text = String::with_capacity(fixed_bytes + query.rows * row_bytes + variable_bytes);
 
     write_opening(&mut text, query);
-    write_key_columns(&mut text, query);
+    write_key_columns(&mut text, query, detail);
+    let mut flags = FeastFlags::default();
     for columns in resolved.columns_by_view() {
-        write_view_columns(&mut text, columns, answers, counters);
+        flags.add(write_view_columns(&mut text, columns, answers, detail, counters));
     }
     text.push_str("],\"status\":true}");
-    text
+    (text, flags)
 }
 
 /// Writes everything before the first column, including the names of the join keys and of the features.
@@ -64,7 +68,7 @@ fn write_opening(text: &mut String, query: &FeastQuery<'_>) {
 }
 
 /// Writes a column for each join key, which repeats the JSON values of the request.
-fn write_key_columns(text: &mut String, query: &FeastQuery<'_>) {
+fn write_key_columns(text: &mut String, query: &FeastQuery<'_>, detail: FlagDetail) {
     for (_, values) in &query.entities {
         open_column(text);
         list(text, values.iter(), |text, value| text.push_str(value));
@@ -72,23 +76,26 @@ fn write_key_columns(text: &mut String, query: &FeastQuery<'_>) {
         list(text, values.iter(), |text, _| text.push_str("\"PRESENT\""));
         text.push_str(",\"event_timestamps\":");
         list(text, values.iter(), |text, _| quote(text, NO_EVENT));
+        write_flags(text, values.iter().map(|_| FeastFlags::default()), detail);
         text.push('}');
     }
 }
 
-/// Writes `columns`, which are features of one view, and counts their statuses.
+/// Writes `columns`, which are features of one view, and counts their statuses. Returns the flags that occur.
 fn write_view_columns(
     text: &mut String,
     columns: &[ReplyColumn],
     answers: AnswerColumns<'_>,
+    detail: FlagDetail,
     counters: &FeatureStatusCounters,
-) {
+) -> FeastFlags {
     let view = columns[0].view;
     let rows = answers.of_view(view);
     // All features of a row report the time of its newest event.
     let newest: Vec<Option<String>> = rows.iter().map(|row| row.context.newest_event.map(format_timestamp)).collect();
 
     let mut counts = [0; ValueStatus::ALL.len()];
+    let mut all_flags = FeastFlags::default();
     // `place` is the index of the feature among the readings of a row.
     for ReplyColumn { place, .. } in columns {
         let readings = || rows.iter().map(|row| row.readings.at(*place));
@@ -108,9 +115,21 @@ fn write_view_columns(
             let event_time = if is_unseen { None } else { newest.as_deref() };
             quote(text, event_time.unwrap_or(NO_EVENT));
         });
+
+        let flags = rows.iter().map(|row| FeastFlags::of(row, *place));
+        flags.clone().for_each(|of_row| all_flags.add(of_row));
+        write_flags(text, flags, detail);
         text.push('}');
     }
     feature_status::add(counters, view, counts);
+    all_flags
+}
+
+fn write_flags(text: &mut String, flags: impl Iterator<Item = FeastFlags>, detail: FlagDetail) {
+    if detail == FlagDetail::EachValue {
+        text.push_str(",\"flags\":");
+        list(text, flags, |text, of_value| list(text, of_value.names(), quote));
+    }
 }
 
 /// Starts a column, after a comma if another column precedes it.

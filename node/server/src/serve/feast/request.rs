@@ -46,6 +46,8 @@ pub(super) struct FeastQuery<'a> {
     pub(super) read: JoinedRead<'a>,
     /// The request values of [`JoinedRead::views`].
     pub(super) sent: Vec<TypedRequestColumns>,
+    /// The request values that a feature needs, and that the request has no column for.
+    pub(super) missing_request_values: Vec<String>,
 }
 
 fn parse_body<'a, Features: Deserialize<'a>>(bytes: &'a [u8]) -> Result<Body<'a, Features>, FeastError> {
@@ -84,7 +86,9 @@ pub(super) fn parse_query<'a>(
 
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
-    Ok(FeastQuery { entities, rows, names, groups, read, sent })
+    let missing = names.resolved.missing_request_values(|name| !body.entities.contains_key(name));
+    let missing_request_values = missing.into_iter().map(str::to_owned).collect();
+    Ok(FeastQuery { entities, rows, names, groups, read, sent, missing_request_values })
 }
 
 /// Resolves the requested features or service, from the cache if possible. `bytes` is the text of `body`.
@@ -156,7 +160,13 @@ fn request_values(
         if requested_views().any(|view| declares(view, name)) {
             request::check_count(columns.len() + 1, rows)
                 .map_err(|refused| FeastError::bad_request(refused.to_string()))?;
-            let values = values.iter().map(|value| RawRequestValue::of_json(value)).collect();
+            // A join key is a text, even if JSON has it as a number.
+            let is_key = requested_views().any(|view| is_keyed(view, name));
+            let raw = |value| match RawRequestValue::of_json(value) {
+                RawRequestValue::Number(digits) if is_key => RawRequestValue::Text(digits),
+                other => other,
+            };
+            let values = values.iter().copied().map(raw).collect();
             columns.push(RawRequestColumn { name, values });
         } else if is_likely_typo(name) {
             let known: Vec<&str> =

@@ -14,7 +14,8 @@ use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{Plan, RecordPart, SourcePlan};
+use featuregrid_protocol::limits::TEXT_BYTES_MAX;
+use featuregrid_protocol::plan::{FeaturePlan, MeasureType, Plan, RecordPart, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
@@ -66,21 +67,21 @@ pub(super) struct CheckedEvent {
     pub(super) warnings: Vec<String>,
 }
 
-pub(super) struct EventChecker(RecordDecoder);
+pub(super) struct EventChecker {
+    plan: Arc<Plan>,
+    decoder: RecordDecoder,
+}
 
 impl EventChecker {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId) -> Self {
         let partition = PartitionId::of(source, 0).unwrap_or_default();
-        Self(
-            RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0))
-                .without_row_view()
-                .without_erasures(),
-        )
+        let decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+        Self { plan: Arc::clone(plan), decoder: decoder.without_row_view().without_erasures() }
     }
 
     fn as_raw<'r>(&self, new: &'r NewRecord) -> RawRecord<'r> {
         RawRecord {
-            offset: self.0.position().next,
+            offset: self.decoder.position().next,
             log_timestamp: new.timestamp,
             // Skips the lateness check.
             admit: true,
@@ -96,13 +97,13 @@ impl EventChecker {
             let Some(needed) = self.missing_schema(new) else { return Ok(()) };
             let schema = node.schemas.wait_for(&needed, deadline).await;
             let schema = schema.map_err(|error| error.context(format!("schema {}", needed.id)))?;
-            self.0.schemas().add(needed.id, schema);
+            self.decoder.schemas().add(needed.id, schema);
         }
     }
 
     fn missing_schema(&mut self, new: &NewRecord) -> Option<NeededSchema> {
         let record = self.as_raw(new);
-        self.0.schemas().missing(&record)
+        self.decoder.schemas().missing(&record)
     }
 
     /// Decodes a record, and assigns its default key if it has none. The error explains why the record must not be
@@ -116,8 +117,8 @@ impl EventChecker {
             return Err(format!("the header `{name}` is reserved for erased records; use another name"));
         }
 
-        let record = self.as_raw(new).unwrap_tombstone(self.0.source_plan());
-        let decoder = &mut self.0;
+        let record = self.as_raw(new).unwrap_tombstone(self.decoder.source_plan());
+        let decoder = &mut self.decoder;
         let mut times: Option<(Timestamp, Timestamp)> = None;
         let outcome = decoder.record_and_inspect(&record, |event| {
             if let Some(time) = event.event_time {
@@ -151,15 +152,48 @@ impl EventChecker {
             new.key = default_key(decoder, &chunk);
         }
 
+        let warning = warning.or_else(|| left_out_warning(&self.plan, &chunk));
         let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
         Ok(CheckedEvent { chunk, times, warnings })
     }
 
     /// The declared fields that none of the events so far had.
     pub(super) fn missing_fields(&self) -> Vec<String> {
-        let fields = &self.0.source_plan().fields;
-        self.0.unseen_slots().iter().filter_map(|slot| Some(fields.get(*slot)?.name.clone())).collect()
+        let fields = &self.decoder.source_plan().fields;
+        self.decoder.unseen_slots().iter().filter_map(|slot| Some(fields.get(*slot)?.name.clone())).collect()
     }
+}
+
+/// Names a feature that leaves out the event and gets a flag, although the event's fields are valid.
+fn left_out_warning(plan: &Plan, chunk: &DecodedChunk) -> Option<String> {
+    // The loader of a changing row may still supply its values.
+    let of_events = |view: &&ViewPlan| !plan.source_of(view).has_table_log();
+    chunk.rows.heads().iter().filter(|head| head.bad != 0).find_map(|head| {
+        let view = plan.views.get(usize::from(head.view)).filter(of_events)?;
+        let measure_of = |feature: &FeaturePlan| view.ladders[feature.ladder].columns[feature.column].measure;
+        let feature = view.features.iter().find(|feature| head.bad >> measure_of(feature) & 1 == 1)?;
+        let measure = &view.measures[measure_of(feature)];
+
+        let mut causes = Vec::new();
+        match measure.items() {
+            MeasureType::Texts => {
+                causes.push(format!("its text is longer than `max_text_bytes`, {}", measure.text_bytes_max()));
+            }
+            MeasureType::Records => {
+                causes.push(format!("a text is longer than {TEXT_BYTES_MAX} bytes; use truncate()"))
+            }
+            _ if measure.value.is_some() => causes.push("its value cannot be computed".to_owned()),
+            _ => {}
+        }
+        if view.filter.iter().chain(&measure.filter).any(|filter| plan.source_of(view).may_leave_undecided(filter)) {
+            causes.push("`where` cannot be evaluated".to_owned());
+        }
+        let [view, feature] = [&view.name, &feature.name];
+        Some(format!(
+            "`{feature}` of `{view}` leaves out the event, and gets the flag inexact_input: {}",
+            causes.join(", or ")
+        ))
+    })
 }
 
 /// The record key for the event that was just decoded into `chunk`. The key is the row key if the source has one, and

@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use super::decode_event;
+use super::event::DecodedEvent;
 use super::stage::PushStage;
 use crate::node::Node;
 
@@ -50,7 +50,7 @@ pub(super) async fn push(
         headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         ..NewRecord::default()
     };
-    let decoded = decode_event(node, plan, &mut record, deadline).await?;
+    let decoded = DecodedEvent::new(node, plan, &mut record, &[], deadline).await?;
 
     let producer = node.table_sources.producer(plan, table);
     let (log, id_in_log) = producer.map_err(ClassifiedError::from)?;

@@ -14,8 +14,9 @@ use tonic::Status;
 use super::ReadAttempt;
 use crate::joins::route;
 use crate::routing::{EntityLookup, RoutedRead};
+use crate::serve::request_values::CallRequestValues;
 use crate::serve::resolved::AnswerColumns;
-use crate::serve::service::{read_status_with_halt, sent};
+use crate::serve::service::read_status_with_halt;
 use crate::sinks::ServedViews;
 
 pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
@@ -24,10 +25,10 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let clock = clock::wall();
     let keys = keys(plan, selections, request)?;
     let views = || selections.iter().map(|selection| selection.view).collect::<Vec<_>>();
-    // The request values: the inputs of formulas that the client sends with its read.
+    // No request value is filled from a key here: all views have the same join keys, whose names they cannot declare.
     let sent = match &request.options.request[..] {
         [] => Arc::default(),
-        columns => sent(plan, &views(), keys.len(), columns)?.into(),
+        columns => CallRequestValues::sent(plan, views(), keys.len(), columns)?.columns.into(),
     };
     let logged_keys = plan.logs_reads().then(|| keys.clone());
 
@@ -47,7 +48,9 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let answers = route(&node.router, Some(&node.metrics), read, request.options.max_staleness_micros.map(Span)).await;
     let answers = &answers.map_err(|error| read_status_with_halt(node, caller, error))?;
 
-    let reply = attempt.reply(AnswerColumns { selections, answers: &answers.columns().collect::<Vec<_>>() })?;
+    let is_unsupplied = |name: &str| request.options.request.iter().all(|column| column.name != name);
+    let reply =
+        attempt.reply(AnswerColumns { selections, answers: &answers.columns().collect::<Vec<_>>() }, is_unsupplied)?;
     node.sinks.log_read(plan, logged_keys.as_ref().map(|keys| ServedViews { selections, keys, answers }), &[]);
     Ok(reply)
 }

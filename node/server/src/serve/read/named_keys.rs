@@ -18,8 +18,9 @@ use tonic::Status;
 
 use super::ReadAttempt;
 use crate::joins::{ReadConditions, group_by_join_keys};
+use crate::serve::request_values::CallRequestValues;
 use crate::serve::resolved::AnswerColumns;
-use crate::serve::service::{read_status_with_halt, sent};
+use crate::serve::service::read_status_with_halt;
 
 pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let ReadAttempt { node, caller, plan, request, layout, ticket, deadline } = *attempt;
@@ -29,9 +30,9 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let read = layout.resolved.read.bind(plan);
     let keys = key_columns(plan, request, &read)?;
 
-    // The inputs of formulas that the client sends with its read, with one entry for each view. The direct views come
-    // first, so the `zip` pairs each of them with its own entry.
-    let request_values = sent(plan, &read.views(), rows, &request.options.request)?;
+    // There is one entry for each view. The direct views come first, so the `zip` pairs each of them with its own.
+    let CallRequestValues { columns: request_values, unsupplied, .. } =
+        CallRequestValues::sent(plan, read.views(), rows, &request.options.request)?.fill_from_keys(&keys);
     let direct_views = read.direct.iter().cloned().zip(request_values.iter().cloned());
     let groups = group_by_join_keys(plan, direct_views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
 
@@ -52,7 +53,8 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
         .map_err(|error| read_status_with_halt(node, caller, error))?;
 
     let (selections, columns) = answers.columns();
-    let reply = attempt.reply(AnswerColumns { selections: &selections, answers: &columns })?;
+    let reply = attempt
+        .reply(AnswerColumns { selections: &selections, answers: &columns }, |name| unsupplied.contains(name))?;
     node.sinks.log_answers(plan, &answers);
     Ok(reply)
 }

@@ -1,0 +1,63 @@
+//! Collects the request values of a call, which are the inputs of formulas that do not come from stored state.
+
+use std::collections::BTreeSet;
+
+use featuregrid_protocol::plan::{Plan, RequestValue};
+use featuregrid_protocol::request::{self, RawRequestValue, TypedRequestColumns};
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+pub(super) struct CallRequestValues<'p> {
+    plan: &'p Plan,
+    /// Read indexes.
+    views: Vec<usize>,
+    /// The values for each of `views`.
+    pub(super) columns: Vec<TypedRequestColumns>,
+    /// The names that are null because nothing supplies them. Known after [`Self::fill`].
+    pub(super) unsupplied: BTreeSet<&'p str>,
+}
+
+impl<'p> CallRequestValues<'p> {
+    /// Converts the columns that the client has sent.
+    pub(super) fn sent(
+        plan: &'p Plan,
+        views: Vec<usize>,
+        entities: usize,
+        columns: &[v1::RequestColumn],
+    ) -> Result<Self, Status> {
+        let convert = || {
+            if columns.is_empty() {
+                return Ok(vec![TypedRequestColumns::default(); views.len()]);
+            }
+            request::check_count(columns.len(), entities)?;
+            let columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
+            request::values(plan, &views, entities, &columns)
+        };
+        let columns = convert().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        Ok(Self { plan, views, columns, unsupplied: BTreeSet::new() })
+    }
+
+    /// Fills the values that were not sent. `implied` gets the read index of the view that declares one.
+    pub(super) fn fill<'r>(
+        mut self,
+        implied: impl Fn(usize, &RequestValue) -> Option<Vec<RawRequestValue<'r>>>,
+    ) -> Self {
+        for (view, columns) in self.views.iter().zip(&mut self.columns) {
+            let readable = self.plan.reads().readable(*view);
+            self.unsupplied.extend(request::fill(readable, columns, |declared| implied(*view, declared)));
+        }
+        self
+    }
+
+    /// Fills the values that were not sent from the join keys of their names.
+    pub(super) fn fill_from_keys(self, keys: &[v1::KeyColumn]) -> Self {
+        self.fill(|_, declared| {
+            let column = keys.iter().find(|column| column.name == declared.name)?;
+            let mut values: Vec<_> = column.values.iter().map(|key| RawRequestValue::Text(key.into())).collect();
+            for row in &column.nulls {
+                *values.get_mut(*row as usize)? = RawRequestValue::Null;
+            }
+            Some(values)
+        })
+    }
+}

@@ -1,0 +1,12 @@
+//! The warnings in replies, as the Rust client and the commands word them.
+
+use super::v1::GetFeaturesResponse;
+
+impl GetFeaturesResponse {
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let missing = self.missing_request_values.iter().map(|name| {
+            format!("the request value `{name}` is null, because it was not sent, and no key or field of its name has a value of its type")
+        });
+        self.deprecations.iter().cloned().chain(missing)
+    }
+}

@@ -1,3 +1,4 @@
+version: 2
 project: shop
 entities:
   customer: { join_keys: [customer_id] }
@@ -19,7 +20,6 @@ feature_views:
     entity: customer
     source: orders
     where: status != "cancelled"
-    missing: empty
     features:
       orders: { count: true, windows: [24h] }
       spend: { sum: total, windows: [24h, lifetime] }

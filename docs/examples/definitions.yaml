@@ -1,3 +1,4 @@
+version: 2
 project: shop
 entities:
   user: { join_keys: [user_id] }
@@ -5,7 +6,6 @@ sources:
   payments:
     kafka: { topic: payments }
     format: json
-    reading: 2
     fields:
       user_id: user_id
       amount: { path: amount, type: decimal(2) }
@@ -14,7 +14,6 @@ feature_views:
   user_spend:
     entity: user
     source: payments
-    missing: empty
     features:
       spend: { sum: amount, windows: [1h, 24h] }
       payments: { count: true, windows: [1h] }

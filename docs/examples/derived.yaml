@@ -1,3 +1,4 @@
+version: 2
 project: shop
 entities:
   merchant: { join_keys: [merchant_id] }
@@ -13,7 +14,6 @@ sources:
   payments:
     kafka: { topic: payments }
     format: json
-    reading: 2
     fields:
       user_id: user_id
       merchant_id: merchant_id
@@ -29,6 +29,5 @@ feature_views:
   by_category:
     entity: user_category
     source: enriched
-    missing: empty
     features:
       spend: { sum: amount, windows: [24h, 30d] }

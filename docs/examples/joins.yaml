@@ -1,3 +1,4 @@
+version: 2
 project: shop
 entities:
   user: { join_keys: [user_id] }
@@ -6,7 +7,6 @@ sources:
   payments:
     kafka: { topic: payments }
     format: json
-    reading: 2
     fields:
       user_id: user_id
       merchant_id: { path: merchant_id, type: text }
@@ -15,27 +15,23 @@ sources:
   disputes:
     kafka: { topic: disputes }
     format: json
-    reading: 2
     fields: { user_id: user_id, merchant_id: { path: merchant_id, type: text } }
     event_timestamp: ts
 feature_views:
   spend:
     entity: user
     source: payments
-    missing: empty
     features:
       n: { count: true, window: 24h }
       shop: { last: merchant_id, window: lifetime }
   user_disputes:
     entity: user
     source: disputes
-    missing: empty
     features:
       n: { count: true, window: 24h }
   merchant_disputes:
     entity: merchant
     source: disputes
-    missing: empty
     features:
       n: { count: true, window: 24h }
 joined_views:

@@ -1,3 +1,4 @@
+version: 2
 project: recipes
 entities:
   user: { join_keys: [user_id] }
@@ -15,7 +16,6 @@ sources:
   payments:
     kafka: { topic: payments }
     format: json
-    reading: 2
     fields:
       user_id: user_id
       amount: { path: amount, type: decimal(2) }
@@ -25,19 +25,16 @@ sources:
   trips:
     kafka: { topic: trips }
     format: json
-    reading: 2
     fields: { order_id: order_id }
     event_timestamp: ts
   impressions:
     kafka: { topic: impressions }
     format: json
-    reading: 2
     fields: { impression_id: impression_id, campaign_id: { path: campaign_id, type: text } }
     event_timestamp: ts
   clicks:
     kafka: { topic: clicks }
     format: json
-    reading: 2
     fields: { impression_id: impression_id }
     event_timestamp: ts
   compared:

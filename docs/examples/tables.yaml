@@ -1,3 +1,4 @@
+version: 2
 project: shop
 entities:
   user: { join_keys: [user_id] }
@@ -6,7 +7,6 @@ sources:
   payments:
     kafka: { topic: payments }
     format: json
-    reading: 2
     fields:
       user_id: user_id
       merchant_id: { path: merchant_id, type: text }
@@ -16,7 +16,6 @@ feature_views:
   spend:
     entity: user
     source: payments
-    missing: empty
     features:
       n: { count: true, window: 24h }
       shop: { last: merchant_id, window: lifetime }

@@ -143,6 +143,8 @@ fn write_project_and_entity(
         "# From a sample of {} records. For completion in editors, run `featuregrid schema > schema.json`.",
         source.rows
     ));
+    // The inference has assumed this version's rules for reading values.
+    lines.add("version: 2");
     lines.add(format!("project: {}", scalar(name)));
     lines.add("entities:");
     let join_keys: Vec<String> = keys.iter().map(|key| scalar(&key.name)).collect();
@@ -175,10 +177,6 @@ fn write_source_settings(source: &InferredSource, name: &str, topic: &str, entit
     );
     lines
         .add_commented(format!("    format: {}", source.format), "of the topic; files are recognized by their content");
-    if !is_table {
-        // The newer version of the rules for reading values, which the inference has assumed.
-        lines.add("    reading: 2");
-    }
     if source.kind.has_row_key() {
         let row_key: Vec<String> =
             source.fields.iter().filter(|field| field.is_row_key).map(|field| scalar(&field.name)).collect();
@@ -338,7 +336,6 @@ fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
     }
 
     let (counted, windows) = if source.kind.has_row_key() { ("rows", WINDOWS_OF_ROWS) } else { ("events", WINDOWS) };
-    lines.add_commented("    missing: empty", format!("without {counted}, a count is 0 and not NOT_FOUND"));
     lines.add("    features:");
     lines.add(format!("      {counted}: {{ count: true, windows: {windows} }}"));
     for InferredField { name, .. } in source.measures() {

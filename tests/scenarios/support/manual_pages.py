@@ -91,3 +91,9 @@ class Shell:
             for (place, _, shown), output in zip(all_steps, printed, strict=True)
             if plain(output) != plain(shown)
         ]
+
+
+def without_version(definitions):
+    """An example for older format levels, whose sources keep their `reading`."""
+    with_reading = definitions.replace("\n    event_timestamp:", "\n    reading: 2\n    event_timestamp:")
+    return with_reading.replace("version: 2\n", "")

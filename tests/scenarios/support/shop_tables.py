@@ -14,10 +14,11 @@ from clusters import Cluster, balanced, running
 from kafka_topics import Topic
 from past_payments import iso
 from python_package import import_package
+from manual_pages import without_version
 from servers import ROOT, WAIT, run
 
 # The previous release reads its feature view only without the setting.
-EXAMPLE = (ROOT / "docs/examples/tables.yaml").read_text().replace("    missing: empty\n", "")
+EXAMPLE = without_version((ROOT / "docs/examples/tables.yaml").read_text())
 TASTES = """  tastes:
     entity: user
     files: { connection: exports, path: tastes }

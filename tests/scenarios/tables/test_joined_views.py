@@ -16,10 +16,11 @@ import pytest
 from clusters import Cluster, balanced
 from kafka_topics import Topic
 from past_payments import iso, write_history
+from manual_pages import without_version
 from servers import ROOT, WAIT, featuregrid, json_lines, result_of, until
 
 # Without the setting, views are NOT_FOUND, which joined views must handle, and the previous release reads them.
-EXAMPLE = (ROOT / "docs/examples/joins.yaml").read_text().replace("    missing: empty\n", "")
+EXAMPLE = without_version((ROOT / "docs/examples/joins.yaml").read_text())
 WITHOUT = EXAMPLE[: EXAMPLE.index("joined_views:")]
 WIDER = (
     EXAMPLE.replace("      shop:", "      shops: { last_n: merchant_id, n: 2, window: 24h }\n      shop:")

@@ -81,7 +81,8 @@ pub struct FileShape {
     pub has_unclear_backslashes: bool,
     /// Whether a CSV row has a value directly after the last named column, as an unquoted separator would cause.
     pub has_spilled_cell: bool,
-    /// A warning for each nested path whose value a row has under a similar name, which is not read.
+    /// A warning for each nested path whose value a row has under a similar name, which is not read, and for each
+    /// column whose zone is in doubt.
     pub unread_names: Vec<String>,
 }
 

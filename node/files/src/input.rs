@@ -6,6 +6,7 @@
 //! - `cell` and `column` read the values of a table, and `names` finds its columns.
 //! - `name_tree` matches the names inside nested values.
 //! - `notation` rewrites the numbers and dates of spreadsheets.
+//! - `local_times` applies a zone to the times of Parquet that have none.
 //! - `text_signs` records signs of a truncated or damaged text, and `lines` limits the length of a line.
 
 mod bucket_tree;
@@ -16,6 +17,7 @@ mod disk_tree;
 mod folder;
 mod json;
 pub mod lines;
+mod local_times;
 pub mod name_tree;
 pub mod names;
 mod notation;
@@ -38,8 +40,9 @@ pub use self::csv::CsvTable;
 pub use self::disk_tree::DiskTree;
 pub use self::folder::{InputFile, InputFolder, list_files, list_folder};
 pub use self::json::{JsonLayout, JsonRows, members};
+pub use self::local_times::{LocalTimes, ReadPlace, TimeUse};
 pub use self::notation::ColumnKind;
-pub use self::notation::{DateOrder, DecimalMark, TableNotation};
+pub use self::notation::{DateOrder, DecimalMark, TableNotation, ZoneScope};
 pub use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
 pub use self::text_signs::TextSigns;
@@ -90,6 +93,14 @@ pub struct ExpectedRows<'a> {
 /// Opens a file. Text is read in a single pass, so it may come from a pipe.
 pub fn open(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> {
     detect(path, expected).with_context(|| path.display().to_string())
+}
+
+/// Whether a file, or any file of a folder, may be CSV. A pipe may be, because it can be read only once. Errors are
+/// left to the reader of the files.
+fn may_have_csv(path: &Path) -> bool {
+    let expected = ExpectedRows { columns: &[], types: ParquetTypes::Plain, plain_lines: false };
+    let may_be_csv = |path: &Path| !path.is_file() || matches!(detect(path, &expected), Ok(FileRows::Csv(_)));
+    path.exists() && list_files(path).is_ok_and(|files| files.iter().any(|file| may_be_csv(&file.path)))
 }
 
 fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> {

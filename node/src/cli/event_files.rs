@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
-use featuregrid_files::input::{DateOrder, DecimalMark, TableNotation};
+use featuregrid_files::input::{DateOrder, DecimalMark, TableNotation, ZoneScope};
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::zone;
@@ -36,9 +36,10 @@ pub(super) struct EventFileArguments {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct NotationArguments {
-    /// Zone of times without an offset in CSV files and in a spine, for example UTC or Europe/Berlin.
+    /// Zone of times without an offset in CSV and Parquet files and in a spine, for example UTC or Europe/Berlin.
     ///
-    /// The `zone` of a field in the definitions takes precedence.
+    /// The `zone` of a field in the definitions takes precedence. Parquet events stay in UTC, with a warning, if the
+    /// command also has a CSV file or a spine with such times.
     #[arg(long, value_parser = known_zone)]
     zone: Option<String>,
     /// Decimal mark of the numbers in CSV files [default: what each column shows].
@@ -58,6 +59,9 @@ pub(super) struct FileFormatArguments {
     /// The settings `schema_registry.*` are also read from FEATUREGRID_CONFIG and the environment.
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
+    /// For the Python package: the zone was also applied to input that the program does not see.
+    #[arg(long, hide = true)]
+    shared_zone: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -99,7 +103,8 @@ impl NotationArguments {
 
 impl FileFormatArguments {
     pub(super) fn notation(&self) -> TableNotation {
-        self.notation.notation()
+        let zone_scope = if self.shared_zone { ZoneScope::NotParquet } else { ZoneScope::AllFiles };
+        TableNotation { zone_scope, ..self.notation.notation() }
     }
 
     /// The names and values of the flags that were set, for passing them on to another command.

@@ -15,9 +15,11 @@ use featuregrid_actors::tables::FileShape;
 use featuregrid_files::input::cell::{TableCell, json_object};
 use featuregrid_files::input::name_tree::{NameTree, UnreadNames};
 use featuregrid_files::input::{
-    self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ParquetTypes, RowLocation,
-    TableBatch, TableNotation, members, names,
+    self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, LocalTimes, ParquetTypes,
+    ReadPlace, RowLocation, TableBatch, TableNotation, TimeUse, ZoneScope, members, names,
 };
+use featuregrid_protocol::expression::{ResultType, ValueType};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{self, FieldKind, FieldPlan, SourcePlan, folded_name};
 use featuregrid_protocol::table_log::TableRecord;
 
@@ -92,6 +94,7 @@ impl<'a> RowConverter<'a> {
             take(number, record)
         };
 
+        let mut warnings = Vec::new();
         let shape = match rows {
             FileRows::Json(rows) => self.read_json(rows, &mut note_and_take),
             FileRows::Csv(mut table) => {
@@ -103,11 +106,13 @@ impl<'a> RowConverter<'a> {
             }
             FileRows::Parquet(table) => {
                 let names = self.folded(table.schema().fields().iter().map(|field| field.name())).with_context(path)?;
-                self.read_batches(
-                    &names,
-                    table.batches(&self.file.path, (0..names.len()).collect())?,
-                    &mut note_and_take,
-                )
+                let local_times =
+                    LocalTimes::find(&table, &self.read_places(&names), &self.notation(flags)).with_context(path)?;
+                warnings.clone_from(&local_times.warnings);
+
+                let all: Vec<usize> = (0..names.len()).collect();
+                let batches = table.batches(&self.file.path, all.clone())?;
+                self.read_batches(&names, batches.map(|batch| local_times.convert(batch?, &all)), &mut note_and_take)
             }
         };
 
@@ -119,7 +124,7 @@ impl<'a> RowConverter<'a> {
             has_line_end: signs.has_line_end.get(),
             has_unclear_backslashes: signs.has_unclear_backslashes.get(),
             has_spilled_cell: signs.has_spilled_cell.get(),
-            unread_names: unread_names.into_warnings(),
+            unread_names: [unread_names.into_warnings(), warnings].concat(),
             ..shape?
         })
     }
@@ -223,8 +228,28 @@ impl<'a> RowConverter<'a> {
             date_order: date_order.or(flags.date_order),
             // Error messages must not suggest command-line flags.
             lacks_flags: true,
+            // A cluster has no `--zone` and reads such times as UTC, so a training set must too.
+            zone_scope: ZoneScope::NotParquet,
             ..flags.clone()
         }
+    }
+
+    /// The places that the fields read in the columns `names`, for finding the zones of their times.
+    fn read_places(&self, names: &[String]) -> Vec<ReadPlace<'a>> {
+        // All loaders of a cluster must produce the same records.
+        if self.source.level < FormatLevel::LOCAL_PARQUET_TIMES {
+            return Vec::new();
+        }
+
+        let places = self.source.column_fields().filter_map(|(name, field)| {
+            let has_times = field.kind.is_some_and(|kind| ResultType::from(kind).item() == ValueType::Timestamp);
+            // A field with a pattern parses the text of the cell, and applies its zone itself.
+            let is_time =
+                (has_times || std::ptr::eq(field, &self.source.event_timestamp)) && field.rules.pattern.is_none();
+            let usage = if is_time { TimeUse::Field(field) } else { TimeUse::Other };
+            Some(ReadPlace { column: names.iter().position(|column| column == name)?, path: &field.path[1..], usage })
+        });
+        places.collect()
     }
 
     /// Finds a property by which the cells of `column` may be converted. Several fields may read one column, so each of

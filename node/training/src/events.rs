@@ -114,12 +114,13 @@ pub(crate) fn split<'p>(
     send: &mut dyn FnMut(InputPiece<'p>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let schemas = |store| SharedSchemas::offline(OfflineSchemas::new(store, options.registry.clone()));
+    let notation = &options.notation.for_files(inputs.iter().filter_map(|input| input.path(plan)));
     let feed = &mut EventFeed {
         plan,
         mode: options.known,
         reads_all_columns: false,
         order: options.order,
-        notation: &options.notation,
+        notation,
         schemas: schemas(None),
         send,
     };

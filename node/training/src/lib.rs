@@ -52,7 +52,7 @@ use featuregrid_actors::training::{
     EventOrder, KeyBuckets, QueryHandler, ReplayCounts, ResultBatch, TrainingHistory, TrainingMode, TrainingPart,
     TrainingQueries, TrainingReplay,
 };
-use featuregrid_files::input::TableNotation;
+use featuregrid_files::input::{TableNotation, ZoneScope};
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::TypedRequestColumns;
@@ -97,6 +97,16 @@ pub struct TrainingOptions {
     pub notation: TableNotation,
 }
 
+impl TrainingOptions {
+    /// The options for the events of this spine.
+    fn for_spine(mut self, spine: &Spine) -> Self {
+        if spine.has_used_zone() {
+            self.notation.zone_scope = ZoneScope::NotParquet;
+        }
+        self
+    }
+}
+
 /// Computes the features of every row of a spine from events.
 ///
 /// The spine and its values are held in memory. The events of the requested keys go to a temporary file if they do not
@@ -123,6 +133,7 @@ pub fn build_with_progress(
     options: TrainingOptions,
     progress: &TrainingProgress,
 ) -> anyhow::Result<TrainingSet> {
+    let options = options.for_spine(&spine);
     let set = TrainingJob { plan, earlier, events, options, progress, counts_all_keys: false }.run(spine)?;
     set.answers.check().with_context(|| set.spine.path().display().to_string())?;
     Ok(set)
@@ -136,6 +147,7 @@ pub fn evaluate(
     options: TrainingOptions,
 ) -> anyhow::Result<TrainingSet> {
     let progress = &TrainingProgress::default();
+    let options = options.for_spine(&spine);
     TrainingJob { plan, earlier: &[], events, options, progress, counts_all_keys: true }.run(spine)
 }
 

@@ -186,6 +186,12 @@ impl Spine {
 
         let time = if is_saved_reply { EFFECTIVE_INSTANT } else { requested_time };
         spine.rows = spine.parse_rows(plan, time, has_cutoffs, &mut budget)?;
+        if spine.zone.is_some() {
+            let needs_zone =
+                |name: &str| spine.column(name).is_some_and(|at| spine.columns[at].cells.needs_zone(count));
+            let has_local_times = needs_zone(time) || (has_cutoffs && needs_zone(KNOWN_AT));
+            spine.origin.has_local_times |= has_local_times;
+        }
         let declared = plan.reads().readable_views().flat_map(ReadableView::request);
         spine.local_times = declared.filter(|value| spine.has_local_times(value)).cloned().collect();
         spine.bytes = budget.given - budget.left;
@@ -410,6 +416,11 @@ impl Spine {
             if self.local_times.contains(declared) { cells::in_zone(value, zone) } else { value }
         });
         Ok(TypedRequestColumns::of_one(values.collect()))
+    }
+
+    /// Whether the zone of the command applies to a time of the spine.
+    pub(crate) fn has_used_zone(&self) -> bool {
+        self.zone.is_some() && (self.origin.has_local_times || !self.local_times.is_empty())
     }
 
     /// Whether the column of a request value has times without a zone. A value `RECORDS.FIELD` may be a field of a

@@ -92,6 +92,8 @@ impl FormatLevel {
     /// A change of the definitions trusts the offsets that the nodes report, and so need not read the stored offsets of
     /// every range while ingest is paused.
     pub const TRUSTED_REPORTS: Self = Self::FIVE;
+    /// A table's loader applies the `zone` of a field to the times of Parquet that have none.
+    pub const LOCAL_PARQUET_TIMES: Self = Self::FIVE;
     /// A table's loader copies all versions in its first load, stores every move of its position, and remembers what
     /// has happened to its topic.
     pub const TOPIC_LEDGERS: Self = Self::FIVE;

@@ -27,6 +27,7 @@ impl SourceFiles<'_> {
         mut take: impl FnMut(&RecordBlock<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<String>> {
         let Self { plan, source, notation, schemas } = self;
+        let notation = &notation.for_files(paths.iter().map(PathBuf::as_path));
         // Each distinct warning, with the first file that caused it.
         let mut warnings = BTreeMap::new();
         let send = &mut |piece: InputPiece<'_>| {

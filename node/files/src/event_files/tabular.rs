@@ -22,7 +22,7 @@ use super::tabular_layout::TableLayout;
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
 use crate::input::column::TableColumn;
-use crate::input::{CsvTable, ParquetTable, RowLocation, TableBatch};
+use crate::input::{CsvTable, LocalTimes, ParquetTable, RowLocation, TableBatch};
 
 pub(super) fn read_csv<'p>(
     file: EventFile<'p>,
@@ -50,11 +50,19 @@ pub(super) fn read_parquet<'p>(
     let schema = table.schema();
     let (names, types) = schema.fields().iter().map(|field| (field.name().clone(), field.data_type().clone())).unzip();
     let layout = TableLayout::new(file, names, types, feed)?;
+    let path = layout.file.path();
+    let local_times =
+        LocalTimes::find(&table, &layout.read_places(), feed.notation).with_context(|| path.display().to_string())?;
+    for warning in &local_times.warnings {
+        feed.warn(path, warning.clone())?;
+    }
+
     let watched = CellWarnings::new(&layout);
     let is_needed = |column: &usize| layout.reads_all_columns || layout.uses(*column) || watched.watches(*column);
     let selected = (0..schema.fields().len()).filter(is_needed).collect();
     let reader = Arc::new(TableReader { layout, selected, location: |path, row| RowLocation::Row(path, row) });
-    reader.send(table.batches(reader.layout.file.path(), reader.selected.clone())?, feed)
+    let batches = table.batches(reader.layout.file.path(), reader.selected.clone())?;
+    reader.send(batches.map(|batch| local_times.convert(batch?, &reader.selected)), feed)
 }
 
 /// What the blocks of one file share.

@@ -13,11 +13,11 @@ use featuregrid_protocol::plan::RecordPart;
 
 use super::EventFile;
 use super::column_warnings::header_warnings;
-use super::columns::{FieldColumn, respell_nested};
+use super::columns::{FieldColumn, FieldUse, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
-use crate::input::{ColumnKind, names};
+use crate::input::{ColumnKind, ReadPlace, TimeUse, names};
 
 pub(super) struct TableLayout<'p> {
     pub(super) file: EventFile<'p>,
@@ -200,10 +200,27 @@ impl<'p> TableLayout<'p> {
             }
         }
 
-        let log_times =
-            self.log.iter().filter(|(part, _)| matches!(part, LogColumn::LogTimestamp | LogColumn::AppliedAt));
-        let log_times = log_times.map(|(_, column)| (*column, ColumnKind::TimeWithoutZone { is_required: false }));
+        let log_times = self.record_times().map(|column| (column, ColumnKind::TimeWithoutZone { is_required: false }));
         kinds.into_iter().filter_map(|(column, kind)| Some((column, kind?))).chain(log_times)
+    }
+
+    /// The places that are read, for finding the zones of their times.
+    pub(super) fn read_places(&self) -> Vec<ReadPlace<'p>> {
+        let of_fields = self.fields.iter().map(|place| {
+            // The cells of an exploded row become JSON, from which a `pattern` reads the local times as texts.
+            let is_read_as_text = self.list.is_some() && place.field.rules.pattern.is_some();
+            let is_time = place.usage == FieldUse::Time && !is_read_as_text;
+            let usage = if is_time { TimeUse::Field(place.field) } else { TimeUse::Other };
+            ReadPlace { column: place.column, path: place.rest, usage }
+        });
+        let of_records = self.record_times().map(|column| ReadPlace { column, path: &[], usage: TimeUse::Record });
+        of_fields.chain(of_records).collect()
+    }
+
+    /// The columns with the times at which a record was logged and has arrived.
+    fn record_times(&self) -> impl Iterator<Item = usize> {
+        let times = self.log.iter().filter(|(part, _)| matches!(part, LogColumn::LogTimestamp | LogColumn::AppliedAt));
+        times.map(|(_, column)| *column)
     }
 
     pub(super) fn uses(&self, column: usize) -> bool {

@@ -205,6 +205,11 @@ impl CsvTable {
             .rewrite(columns, |row| RowLocation::Line(&self.path, lines[row]))
     }
 
+    /// Whether the zone of the notation was applied to a row that was read.
+    pub fn has_applied_zone(&self) -> bool {
+        self.rewriter.has_applied_zone
+    }
+
     /// What the user should know about the rows that were read.
     pub fn warning(&self) -> Option<String> {
         let encoding =

@@ -8,14 +8,15 @@ mod dates;
 mod numbers;
 
 use std::borrow::Cow;
+use std::path::Path;
 
 use anyhow::bail;
 use arrow_array::StringArray;
 use featuregrid_protocol::plan::NULL_SPELLINGS;
 use featuregrid_protocol::time::{Timestamp, civil};
 
-use super::RowLocation;
 use super::cell::is_number;
+use super::{RowLocation, may_have_csv};
 
 /// The two ways to write a number.
 const POINT_WAY: usize = 0;
@@ -28,11 +29,32 @@ pub struct TableNotation {
     pub date_order: Option<DateOrder>,
     /// The time zone for times without a UTC offset.
     pub zone: Option<String>,
+    pub zone_scope: ZoneScope,
     /// The column with the evaluation times in a spine (the keys and times of a training set), unless it is `as_of`.
     pub as_of_column: Option<String>,
     /// Set if the notation comes from a table's definition, so that messages advise its settings instead of
     /// command-line flags.
     pub lacks_flags: bool,
+}
+
+impl TableNotation {
+    /// The notation for a command that reads these files and folders.
+    #[must_use]
+    pub fn for_files<'p>(&self, mut paths: impl Iterator<Item = &'p Path>) -> Self {
+        let is_open = self.zone.is_some() && self.zone_scope == ZoneScope::AllFiles;
+        let zone_scope = if is_open && paths.any(may_have_csv) { ZoneScope::NotParquet } else { self.zone_scope };
+        Self { zone_scope, ..self.clone() }
+    }
+}
+
+/// The files of events to which [`TableNotation::zone`] applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ZoneScope {
+    #[default]
+    AllFiles,
+    /// The zone may be meant only for a spine or a CSV file. Exports often have UTC in Parquet without saying so, and
+    /// shifting those times would make a correct command wrong.
+    NotParquet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -123,6 +145,8 @@ pub(super) struct ColumnRewriter {
     /// Spreadsheets separate cells with semicolons where numbers have decimal commas.
     has_semicolons: bool,
     lacks_flags: bool,
+    /// Whether `zone` was added to a cell.
+    pub(super) has_applied_zone: bool,
 }
 
 impl ColumnRewriter {
@@ -144,6 +168,7 @@ impl ColumnRewriter {
             zone: notation.zone.clone(),
             has_semicolons: separator == b';',
             lacks_flags: notation.lacks_flags,
+            has_applied_zone: false,
         }
     }
 
@@ -187,7 +212,7 @@ impl ColumnRewriter {
                 let ambiguous_date = dates.learn(of_dates, cells, place)?;
                 dates.apply(of_dates, cells, ambiguous_date, place)?;
             }
-            apply_zone(kind, self.zone.as_deref(), cells, place)?;
+            self.has_applied_zone |= apply_zone(kind, self.zone.as_deref(), cells, place)?;
         }
         Ok(())
     }
@@ -280,30 +305,33 @@ impl Decision {
 }
 
 /// Adds the UTC offset of `zone` to the local times of a `TimeWithoutZone` column. Without a zone, checks that a column
-/// that requires offsets has some.
+/// that requires offsets has some. Returns whether a cell has changed.
 fn apply_zone(
     kind: &mut ColumnKind,
     zone: Option<&str>,
     cells: &mut StringArray,
     place: impl Fn(usize) -> String,
-) -> anyhow::Result<()> {
-    let ColumnKind::TimeWithoutZone { is_required } = *kind else { return Ok(()) };
+) -> anyhow::Result<bool> {
+    let ColumnKind::TimeWithoutZone { is_required } = *kind else { return Ok(false) };
     if let Some(zone) = zone {
-        replace(cells, |cell| Some(local_time(cell, zone)?.to_string().into()));
-    } else if is_required {
+        return Ok(replace(cells, |cell| Some(local_time(cell, zone)?.to_string().into())));
+    }
+    if is_required {
         require_offsets(cells, place)?;
         // Changing the kind limits the check to the first batch. Later rows without an offset are reported like other
         // bad rows.
         *kind = ColumnKind::Time;
     }
-    Ok(())
+    Ok(false)
 }
 
-/// Replaces each cell that `read` converts. The column is copied only if a cell changes.
-fn replace(cells: &mut StringArray, read: impl Fn(&str) -> Option<Cow<'_, str>>) {
-    if cells.iter().flatten().any(|cell| matches!(read(cell), Some(Cow::Owned(_)))) {
+/// Replaces each cell that `read` converts, and returns whether one has changed. Only then is the column copied.
+fn replace(cells: &mut StringArray, read: impl Fn(&str) -> Option<Cow<'_, str>>) -> bool {
+    let has_changes = cells.iter().flatten().any(|cell| matches!(read(cell), Some(Cow::Owned(_))));
+    if has_changes {
         *cells = cells.iter().map(|cell| cell.map(|cell| read(cell).unwrap_or(cell.into()))).collect();
     }
+    has_changes
 }
 
 /// Interprets a time without a UTC offset in `zone`. Returns `None` for any other cell.

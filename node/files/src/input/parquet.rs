@@ -10,11 +10,15 @@ use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, Parq
 use parquet::basic::Type;
 use parquet::file::reader::ChunkReader;
 
+use super::local_times::UTC;
 use super::{BATCH_BYTES, BATCH_ROWS, TableBatch};
+
+/// The key in the metadata with which the Python package marks the file of a data frame.
+const FRAME_KEY: &str = "featuregrid.frame";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParquetTypes {
-    /// Parquet's own types, which are the cheapest to read.
+    /// Parquet's own types, which are the cheapest to read. INT96 has the zone UTC, as Spark writes it.
     Plain,
     /// The Arrow types that the writer noted, with time zones, durations and categories.
     Original,
@@ -34,6 +38,18 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
 
     pub fn schema(&self) -> SchemaRef {
         self.0.schema().clone()
+    }
+
+    /// Whether the Python package has written the file from a data frame.
+    pub(super) fn is_frame(&self) -> bool {
+        let entries = self.0.metadata().file_metadata().key_value_metadata();
+        entries.into_iter().flatten().any(|entry| entry.key == FRAME_KEY)
+    }
+
+    pub(super) fn has_int96(&self, column: usize) -> bool {
+        let schema = self.0.parquet_schema();
+        let mut leaves = (0..schema.num_columns()).filter(|leaf| schema.get_column_root_idx(*leaf) == column);
+        leaves.any(|leaf| schema.column(leaf).physical_type() == Type::INT96)
     }
 
     /// Batches of the columns with the `selected` indexes, in file order. They end with the first error, because the
@@ -84,7 +100,7 @@ fn with_readable_types(footer: ArrowReaderMetadata, types: ParquetTypes) -> anyh
     let mut int96_flags = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
     let has_int96 = int96_flags.clone().any(|is_int96| is_int96);
     let fields: Vec<FieldRef> =
-        file_schema.fields().iter().map(|field| readable(&in_micros(field, &mut int96_flags), types)).collect();
+        file_schema.fields().iter().map(|field| readable(&in_micros(field, types, &mut int96_flags), types)).collect();
     let schema = Arc::new(Schema::new_with_metadata(fields, file_schema.metadata().clone()));
     if schema == file_schema {
         return Ok(footer);
@@ -102,20 +118,21 @@ fn with_readable_types(footer: ArrowReaderMetadata, types: ParquetTypes) -> anyh
 
 /// Retypes INT96 timestamps as microseconds, because nanoseconds overflow outside the years 1677 to 2262. `int96_flags`
 /// tells for each remaining leaf column whether it is an INT96.
-fn in_micros(field: &FieldRef, int96_flags: &mut dyn Iterator<Item = bool>) -> FieldRef {
+fn in_micros(field: &FieldRef, types: ParquetTypes, int96_flags: &mut dyn Iterator<Item = bool>) -> FieldRef {
     let data_type = match field.data_type() {
         DataType::Struct(members) => {
-            DataType::Struct(members.iter().map(|member| in_micros(member, int96_flags)).collect())
+            DataType::Struct(members.iter().map(|member| in_micros(member, types, int96_flags)).collect())
         }
-        DataType::List(item) => DataType::List(in_micros(item, int96_flags)),
-        DataType::LargeList(item) => DataType::LargeList(in_micros(item, int96_flags)),
-        DataType::ListView(item) => DataType::ListView(in_micros(item, int96_flags)),
-        DataType::LargeListView(item) => DataType::LargeListView(in_micros(item, int96_flags)),
-        DataType::FixedSizeList(item, size) => DataType::FixedSizeList(in_micros(item, int96_flags), *size),
-        DataType::Map(entry, is_sorted) => DataType::Map(in_micros(entry, int96_flags), *is_sorted),
+        DataType::List(item) => DataType::List(in_micros(item, types, int96_flags)),
+        DataType::LargeList(item) => DataType::LargeList(in_micros(item, types, int96_flags)),
+        DataType::ListView(item) => DataType::ListView(in_micros(item, types, int96_flags)),
+        DataType::LargeListView(item) => DataType::LargeListView(in_micros(item, types, int96_flags)),
+        DataType::FixedSizeList(item, size) => DataType::FixedSizeList(in_micros(item, types, int96_flags), *size),
+        DataType::Map(entry, is_sorted) => DataType::Map(in_micros(entry, types, int96_flags), *is_sorted),
         leaf => match (int96_flags.next(), leaf) {
             (Some(true), DataType::Timestamp(TimeUnit::Nanosecond, zone)) => {
-                DataType::Timestamp(TimeUnit::Microsecond, zone.clone())
+                let zone = if types == ParquetTypes::Plain { Some(UTC.into()) } else { zone.clone() };
+                DataType::Timestamp(TimeUnit::Microsecond, zone)
             }
             _ => return Arc::clone(field),
         },

@@ -64,6 +64,11 @@ impl SpineCells {
         }
     }
 
+    /// Whether a column of valid times, with this number of rows, has one without a zone.
+    pub(super) fn needs_zone(&self, rows: usize) -> bool {
+        self.has_local_times("") || (0..rows).any(|row| self.timestamp(row, None).is_err())
+    }
+
     /// A join key as text, and whether it is a number.
     pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<(Cow<'_, str>, bool)>> {
         // pandas turns integers into floats if their column has a null, so convert them back.

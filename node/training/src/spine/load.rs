@@ -33,6 +33,8 @@ pub(super) struct SpineOrigin {
     /// The pandas metadata of a Parquet file, which describes the column types.
     pub(super) pandas: Option<String>,
     pub(super) warnings: Vec<String>,
+    /// Whether the zone of the command was needed to load the rows.
+    pub(super) has_local_times: bool,
 }
 
 impl SpineOrigin {
@@ -186,6 +188,7 @@ impl SpineLoader<'_, '_> {
             }
         }
 
+        self.origin.has_local_times |= table.has_applied_zone();
         if let Some(text) = table.warning() {
             self.origin.warnings.push(format!("{}: {text}", path.display()));
         }

@@ -25,7 +25,7 @@ from ._requests import ReadRequest
 from ._scratch import scratch_folder
 from ._streams import library_of
 from ._tables import InputTable, Table
-from ._times import Duration, Time, from_micros, to_micros, to_seconds
+from ._times import Duration, Time, from_micros, is_local_time, to_micros, to_seconds
 from ._values import Decimals, is_exact
 from ._waiting import CallContext, Steps, run_blocking
 from .results import PushCounts, Row, Rows
@@ -156,6 +156,7 @@ class ClientBase:
         for name, flag in (("start", "from"), ("until", "until")):
             if (time := values.pop(name, None)) is not None:
                 values[flag] = from_micros(to_micros(plain(time), name, zone)).isoformat()
+                values["shared_zone"] = values.get("shared_zone") or bool(zone and is_local_time(plain(time)))
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
         catalog.source(source).require_events()
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:

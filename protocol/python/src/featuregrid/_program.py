@@ -30,6 +30,7 @@ _ARGUMENTS = {
     "--incomplete allow": 'incomplete="allow"',
     "--known as-happened": 'known="as-happened"',
     "--zone UTC": 'zone="UTC"',
+    "`--zone`": "`zone`",
     "--skip-invalid": "skip_invalid=True",
     "--skip": "`skip`",
     "--allow-gap": "allow_gap=True",

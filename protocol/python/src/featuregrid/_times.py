@@ -35,6 +35,12 @@ def to_micros(value: object, name: str, zone: str | None = None) -> int:
     return (time - _EPOCH) // _MICROSECOND
 
 
+def is_local_time(value: object) -> bool:
+    """Whether `to_micros` needs a zone for the value."""
+    time = _parse(value) if isinstance(value, str) else value
+    return isinstance(time, datetime) and time.utcoffset() is None
+
+
 def from_micros(micros: int) -> datetime:
     return _EPOCH + micros * _MICROSECOND
 

@@ -141,7 +141,8 @@ def training_set(
         progress: Whether to show a bar. Default: in terminals and notebooks, after a second.
         decimal_mark: That of the numbers in CSV files. Default: what each column shows.
         date_order: That of dates such as 3/5/2026 in those files. Default: what each column shows.
-        zone: That of the times without one in frames, CSV files and the spine, for example "Europe/Berlin".
+        zone: That of the times without one in frames, files and the spine, for example "Europe/Berlin". The `zone` of
+            a field takes precedence. Parquet files stay in UTC, with a warning, if `zone` may be meant for other input.
     """
     # Imported late, because reads must work without pyarrow.
     optional_import("pyarrow")
@@ -169,6 +170,7 @@ def training_set(
         files = loaded.write(folder / "definitions")
         output = folder / "output.parquet"
         options += flags(output=output) + loaded.flags()
+        options += flags(shared_zone=rows.has_used_zone)
         options += event_arguments(events, catalog, rows, known == "as-known", zone, folder, show)
         if (of_spine := rows.arguments(folder)) is None:
             return added.add_to(rows, None)

@@ -1,7 +1,8 @@
 """Converts columns of the caller to Arrow arrays of the types that the program reads."""
 
+from collections.abc import Mapping
 from contextlib import suppress
-from datetime import timezone
+from datetime import datetime, timezone
 from typing import Any
 
 import pyarrow as pa
@@ -9,7 +10,7 @@ import pyarrow.compute as pc
 
 from .._encoding import as_list, convert_column, nullable_key_text, plain
 from .._tables import InputTable
-from .._times import find_zone, to_micros
+from .._times import find_zone, is_local_time, to_micros
 from ..errors import InvalidRequest
 
 TIMESTAMP = pa.timestamp("us", "UTC")
@@ -102,6 +103,35 @@ def unchanged_array(table: InputTable, name: str) -> Any:
     return array.cast(pa.decimal128(20)) if pa.types.is_uint64(array.type) else array
 
 
+def formatted_array(table: InputTable, name: str) -> Any:
+    """For a field with a format, such as a `zone`, which the program applies."""
+    array = unchanged_array(table, name)
+    if pa.types.is_timestamp(array.type) and _has_objects(table, name):
+        times = [it if isinstance(it, datetime) else None for it in map(plain, table.values(name))]
+        # Arrow would hide that only some of the times have a zone.
+        if len({is_local_time(it) for it in times if it}) > 1:
+            return pa.array([it and it.isoformat() for it in times], pa.large_string())
+    return array
+
+
+def may_have_local_times(table: InputTable, name: str) -> bool:
+    """Whether `zone` may apply to a column of times, or of lists or records with times."""
+    array = _uniform(table, name)
+    if array is not None and not _has_objects(table, name) and pa.types.is_timestamp(array.type):
+        return array.type.tz is None
+    # The rows of a table with only its schema are unknown.
+    return table.has_schema or any(map(_has_local_time, table.values(name)))
+
+
+def _has_local_time(cell: Any) -> bool:
+    items = list(cell.values()) if isinstance(cell, Mapping) else as_list(cell)
+    return is_local_time(plain(cell)) if items is None else any(map(_has_local_time, items))
+
+
+def _has_objects(table: InputTable, name: str) -> bool:
+    return table.library == "dicts" or str(getattr(table.column(name), "dtype", "")) == "object"
+
+
 def plain_array(array: Any) -> Any:
     """The same values without dictionaries, runs, views and extensions. Arrow cannot sort or write all of those."""
     kind = array.type
@@ -156,8 +186,7 @@ def _timestamps(table: InputTable, name: str) -> Any:
     """None unless Arrow can convert the column."""
     array = _uniform(table, name)
     # Among Python objects, Arrow would hide that only some of the times have a zone.
-    has_objects = table.library == "dicts" or str(getattr(table.column(name), "dtype", "")) == "object"
-    if array is None or not pa.types.is_timestamp(array.type) or has_objects:
+    if array is None or not pa.types.is_timestamp(array.type) or _has_objects(table, name):
         return None
     if array.type.tz is not None or find_zone(table.zone, name) is timezone.utc:
         return array.cast(TIMESTAMP, safe=False)

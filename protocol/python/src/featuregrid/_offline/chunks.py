@@ -20,6 +20,9 @@ _CHUNK_ROWS = 128 << 10
 # Each batch has its own bookkeeping, which outweighs a few rows.
 _JOINED_BATCHES = 256
 
+FRAME_METADATA = {"featuregrid.frame": "true"}
+"""Marks the file of a frame, to which the program applies `zone` whatever other input the call has."""
+
 
 def read_chunks(
     data: Any, label: str, zone: str | None, show: ShowProgress | None = None
@@ -39,7 +42,7 @@ def read_chunks(
             show(f"{rows:,} rows read", 0, 0)
 
 
-def write_parquet(tables: Iterable[Any], file: Any, label: str) -> int:
+def write_parquet(tables: Iterable[Any], file: Any, label: str, metadata: dict[str, str] | None = None) -> int:
     """Returns the number of rows. `file` is a path or an output stream."""
     rows = 0
     with ExitStack() as stack:
@@ -47,7 +50,7 @@ def write_parquet(tables: Iterable[Any], file: Any, label: str) -> int:
         for table in tables:
             if writer is None:
                 _check_types(table, label)
-                writer = stack.enter_context(pq.ParquetWriter(file, table.schema))
+                writer = stack.enter_context(pq.ParquetWriter(file, table.schema.with_metadata(metadata or {})))
             writer.write_table(table)
             rows += len(table)
             _release_memory()

@@ -11,12 +11,13 @@ import pyarrow as pa
 
 from .._catalog import Catalog, Field, Source
 from .._diagnostics import warn
+from .._program import flags
 from .._progress import ShowProgress
 from .._streams import library_of
 from .._tables import InputTable, paths_of
 from ..errors import InvalidRequest
-from .arrays import event_time_array, field_array, key_array, time_array, unchanged_array
-from .chunks import read_chunks, write_parquet
+from .arrays import event_time_array, field_array, formatted_array, key_array, time_array, unchanged_array
+from .chunks import FRAME_METADATA, read_chunks, write_parquet
 from .sorting import sort_tables
 from .spine import Spine
 
@@ -42,13 +43,15 @@ def event_arguments(
         by_source = {catalog.input_source(name).name: content for name, content in events[-1].items()}
     else:
         by_source = events_by_source(events, catalog, spine)
+    if zone and not spine.has_used_zone and not all(map(paths_of, by_source.values())):
+        arguments += flags(shared_zone=True)
     for name, content in by_source.items():
         paths = paths_of(content)
         if not paths:
             paths = [str(folder / f"events-{name}.parquet")]
             with closing(read_chunks(content, label := f"events of `{name}`", zone, show)) as chunks:
                 tables = _for_training(chunks, catalog.source(name), catalog, spine, as_known, folder)
-                write_parquet(tables, paths[0], label)
+                write_parquet(tables, paths[0], label, FRAME_METADATA)
         arguments += [f"--events={name}={path}" for path in paths]
     return arguments
 
@@ -59,7 +62,7 @@ def convert_events(table: InputTable, source: Source, catalog: Catalog, as_known
         return _records(table)
     if source.row_key:
         return _changes(table, source, catalog)
-    return _all_columns(table) if source.is_table else _fields(table, source, catalog, as_known)
+    return _table_rows(table, source) if source.is_table else _fields(table, source, catalog, as_known)
 
 
 def write_table(rows: Any, label: str, zone: str | None, folder: Path) -> Path:
@@ -97,7 +100,8 @@ def import_paths(
     with closing(read_chunks(events, "events", zone, show)) as chunks:
         first = next(chunks)
         tables = (_for_import(chunk, source, catalog, skips_invalid) for chunk in chain([first], chunks))
-        write_parquet(sort_tables(tables, ["offset"], folder) if has_records(first) else tables, path, "events")
+        ordered = sort_tables(tables, ["offset"], folder) if has_records(first) else tables
+        write_parquet(ordered, path, "events", FRAME_METADATA)
     return [str(path)]
 
 
@@ -138,6 +142,18 @@ def has_records(table: InputTable) -> bool:
 
 def _all_columns(table: InputTable) -> Any:
     return pa.table({column: field_array(table, column) for column in table.names})
+
+
+def _table_rows(table: InputTable, source: Source) -> Any:
+    formatted = set(map(_folded, _formatted_columns(table, source)))
+    return pa.table(
+        {it: (formatted_array if _folded(it) in formatted else field_array)(table, it) for it in table.names}
+    )
+
+
+def _folded(name: str) -> str:
+    """As the program compares the names of a table's columns."""
+    return name.strip().lower().replace(" ", "_").replace("-", "_")
 
 
 def absolute_path(path: str) -> str:
@@ -188,10 +204,13 @@ def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool,
     """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
     keys = {*catalog.keys_of(source), *source.row_key}
     is_by_name = _is_by_name(table, source)
+    formatted = _formatted_columns(table, source)
     columns = {}
     for field in _fields_of(source):
         name = field.name if is_by_name else _column_name(table, field)
-        if field.has_format or not (is_by_name or _holds_only(name, field)):
+        if name in formatted:
+            columns[name] = formatted_array(table, name)
+        elif not (is_by_name or _holds_only(name, field)):
             columns[name] = unchanged_array(table, name)
         elif field is source.event_timestamp:
             columns[name] = event_time_array(table, name, skips_invalid)
@@ -202,6 +221,14 @@ def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool,
     if as_known:
         columns["applied_at"] = time_array(table, "applied_at")
     return pa.table(columns)
+
+
+def _formatted_columns(table: InputTable, source: Source) -> set[str]:
+    """The columns that must reach the program unconverted, because a field declares how to read them."""
+    is_by_name = _is_by_name(table, source) and not source.is_table
+    return {
+        field.name if is_by_name else _column_name(table, field) for field in _fields_of(source) if field.has_format
+    }
 
 
 def _fields_of(source: Source) -> list[Field]:

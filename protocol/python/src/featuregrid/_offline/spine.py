@@ -3,6 +3,7 @@
 import json
 from dataclasses import dataclass
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -15,7 +16,7 @@ from .._encoding import convert_column
 from .._request_values import convert_request, program_text, request_columns
 from .._tables import InputTable
 from ..errors import InvalidRequest
-from .arrays import key_array, time_array, vector_array
+from .arrays import key_array, may_have_local_times, time_array, vector_array
 
 
 @dataclass(frozen=True)
@@ -30,6 +31,8 @@ class Spine(Protocol):
     has_selected: bool
     """Whether `selection` is final. Otherwise the program selects among its views."""
     has_tokens: bool
+    has_used_zone: bool
+    """Whether `zone` may have been applied before the program sees the spine."""
 
     def arguments(self, folder: Path) -> list[str] | None:
         """Those of the program; None if it has nothing to compute."""
@@ -44,6 +47,7 @@ class FileSpine:
     """The program reads it, in every notation that it knows."""
 
     has_tokens = False
+    has_used_zone = False
 
     def __init__(self, path: str, catalog: Catalog, options: SpineOptions) -> None:
         self._path = path
@@ -72,6 +76,8 @@ class FrameSpine:
         self.selection = _select(catalog, options, _keys_of(table, catalog) if options.features is None else [])
         self.has_tokens = "token" in table.names or "tokens" in table.names
         self.converted = _convert(table, self.selection, options.as_of_column)
+        times = _time_columns(table, self.selection, options.as_of_column) if table.zone else []
+        self.has_used_zone = any(may_have_local_times(table, name) for name in times)
         if "tokens" in table.names:
             tokens = convert_column("tokens", table.values("tokens"), self._checked_tokens)
             self.converted = self.converted.append_column("tokens", pa.array(tokens, pa.large_string()))
@@ -150,6 +156,11 @@ def _convert(table: InputTable, selection: Selection, as_of_column: str) -> Any:
             convert_column("control_index", table.values("control_index"), _index), pa.int64()
         )
     return pa.table(columns)
+
+
+def _time_columns(table: InputTable, selection: Selection, as_of_column: str) -> list[str]:
+    requested = ((name, of.sequence) for name, of in selection.request.items() if of.item == "timestamp")
+    return [name for name in {as_of_column, "known_at", *chain.from_iterable(requested)} if name in table.names]
 
 
 def _request_array(table: InputTable, name: str, column: str, selection: Selection) -> Any:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
 from .._diagnostics import log, optional_import
+from .._program import flags
 from .._training_options import begin_waiting, program_flags, served_version, wanted_features
 from .._values import is_exact
 from ..client import Client
@@ -110,6 +111,7 @@ def training_set(
     wanted = SpineOptions(wanted_features(features, service), full_names, as_of_column)
     rows = SparkSpine(spine, columns, conversion, wanted, added)
     sources = SparkEvents(events, rows.empty, conversion, known == "as-known")
+    options += flags(shared_zone=rows.empty.has_used_zone or bool(zone and sources.frames))
     wait_until = time.time() + seconds if (seconds := begin_waiting(definitions, events, wait)) else 0
     steps = ProgramSteps(loaded, options + selection_arguments(rows.empty.selection), sources.arguments, wait_until)
 

@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from .._catalog import Catalog, Selection
+from .._offline.chunks import FRAME_METADATA
 from .._offline.events import convert_events
 from .._offline.output import AddedColumns
 from .._offline.spine import FrameSpine, SpineOptions
@@ -120,7 +121,8 @@ def write_table(steps: ProgramSteps, added: AddedColumns, selection: Selection, 
 def _write_events(tables: Iterator[Any], path: Path) -> None:
     first = next(tables)
     # Only one task reads the file, so nothing is spent on making it small.
-    with pq.ParquetWriter(path, first.schema, use_dictionary=False, compression="none", write_statistics=False) as file:
+    schema = first.schema.with_metadata(FRAME_METADATA)
+    with pq.ParquetWriter(path, schema, use_dictionary=False, compression="none", write_statistics=False) as file:
         for table in chain([first], tables):
             file.write_table(table)
 

@@ -5,7 +5,7 @@
 //! - `stream` decompresses and transcodes a file, and `json`, `csv` and `parquet` split it into rows.
 //! - `cell` and `column` read the values of a table, and `names` finds its columns.
 //! - `name_tree` matches the names inside nested values.
-//! - `notation` rewrites the numbers and dates of spreadsheets.
+//! - `notation` rewrites the numbers and dates of spreadsheets, and `lists` the lists of other tools.
 //! - `local_times` applies a zone to the times of Parquet that have none.
 //! - `text_signs` records signs of a truncated or damaged text, and `lines` limits the length of a line.
 
@@ -17,6 +17,7 @@ mod disk_tree;
 mod folder;
 mod json;
 pub mod lines;
+mod lists;
 mod local_times;
 pub mod name_tree;
 pub mod names;
@@ -40,6 +41,7 @@ pub use self::csv::CsvTable;
 pub use self::disk_tree::DiskTree;
 pub use self::folder::{InputFile, InputFolder, list_files, list_folder};
 pub use self::json::{JsonLayout, JsonRows, members};
+pub use self::lists::{ItemKind, ListRewriter, ListShape, UnclearList};
 pub use self::local_times::{LocalTimes, ReadPlace, TimeUse};
 pub use self::notation::ColumnKind;
 pub use self::notation::{DateOrder, DecimalMark, TableNotation, ZoneScope};

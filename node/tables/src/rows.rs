@@ -15,8 +15,8 @@ use featuregrid_actors::tables::FileShape;
 use featuregrid_files::input::cell::{TableCell, json_object};
 use featuregrid_files::input::name_tree::{NameTree, UnreadNames};
 use featuregrid_files::input::{
-    self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, LocalTimes, ParquetTypes,
-    ReadPlace, RowLocation, TableBatch, TableNotation, TimeUse, ZoneScope, members, names,
+    self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ListShape, LocalTimes,
+    ParquetTypes, ReadPlace, RowLocation, TableBatch, TableNotation, TimeUse, ZoneScope, members, names,
 };
 use featuregrid_protocol::expression::{ResultType, ValueType};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -102,6 +102,9 @@ impl<'a> RowConverter<'a> {
                 let kinds = names.iter().enumerate().filter_map(|(at, name)| Some((at, self.kind(name)?)));
                 // Have the reader convert locale-specific numbers and dates in these columns.
                 table.rewrite(kinds, &self.notation(flags));
+                let shape = |name: &str| self.of_all_fields(name, |field| ListShape::of(field.kind?));
+                let shapes = names.iter().enumerate().filter_map(|(at, name)| Some((at, shape(name)?)));
+                table.rewrite_lists(shapes, flags);
                 self.read_batches(&names, table, &mut note_and_take)
             }
             FileRows::Parquet(table) => {

@@ -18,6 +18,7 @@
 //! A *request value* is an input that a client sends along with a read. In a spine, a column supplies it.
 
 mod cells;
+mod lists;
 mod load;
 mod tokens;
 
@@ -39,6 +40,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 pub use tokens::ServedView;
 
+use self::lists::RewrittenLists;
 use self::load::SpineOrigin;
 use crate::selection::{FeatureSelection, SelectedResults};
 
@@ -121,6 +123,8 @@ pub struct Spine {
     zone: Option<String>,
     /// The request values whose columns contain such times.
     local_times: Vec<RequestValue>,
+    /// The lists of a CSV file, for the selected views.
+    lists: Vec<RewrittenLists>,
     pub(crate) selected: SelectedResults,
     pub added: AddedColumns,
     /// The columns, in file order.
@@ -166,6 +170,7 @@ impl Spine {
         let mut spine = Self {
             zone: notation.zone.clone(),
             local_times: Vec::new(),
+            lists: Vec::new(),
             path: path.to_owned(),
             bytes: 0,
             origin,
@@ -264,7 +269,7 @@ impl Spine {
     /// Restricts the training set to some features, and adds a warning for those that are deprecated.
     ///
     /// # Errors
-    /// A name is unknown, or the spine lacks a join key.
+    /// A name is unknown, the spine lacks a join key, or a list in CSV is ambiguous.
     pub fn select(mut self, plan: &Plan, selection: FeatureSelection<'_>) -> anyhow::Result<Self> {
         self.selected = selection.resolve(plan)?;
         for view in self.selected.views.iter().map(|view| plan.reads().readable(*view)) {
@@ -272,6 +277,8 @@ impl Spine {
                 bail!("{}: add the column `{key}`, a join key of `{}`", self.path.display(), view.name());
             }
         }
+
+        self.rewrite_lists(plan)?;
 
         let service = if let FeatureSelection::Service(name) = selection { name } else { "" };
         let deprecations = plan.reads().deprecations(&self.results(plan), service);
@@ -404,7 +411,7 @@ impl Spine {
     /// The request values of a row for a read index, from the columns with the declared names.
     pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         let as_written =
-            request::of_row(plan, read, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
+            request::of_row(plan, read, |name| Some(self.request_cell(read, self.column(name)?, row).into()))
                 .with_context(|| self.location(row))?;
         let Some(zone) = self.zone.as_deref() else { return Ok(as_written) };
         if self.local_times.is_empty() {

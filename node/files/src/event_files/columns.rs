@@ -12,7 +12,7 @@ use arrow_array::cast::AsArray as _;
 use arrow_schema::DataType;
 use featuregrid_actors::decode::{DecodedField, follow_json, is_placeholder};
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_protocol::expression::{Expression, ValueType};
+use featuregrid_protocol::expression::{Expression, ResultType, ValueType};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::TableValue;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, RecordPart, SourcePlan, TimeUnit};
@@ -20,7 +20,7 @@ use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, 
 use crate::input::cell::{TableCell, is_number, looks_like_json};
 use crate::input::column::TableColumn;
 use crate::input::name_tree::NameTree;
-use crate::input::{ColumnKind, members, names};
+use crate::input::{ColumnKind, ItemKind, members, names};
 
 /// The slots of a source, with the names that their columns have in the event history.
 pub(super) fn named_slots(source: &SourcePlan) -> impl Iterator<Item = (&str, &FieldPlan)> {
@@ -285,6 +285,23 @@ impl<'p> FieldColumn<'p> {
             FieldUse::Time => Some(ColumnKind::TimeWithoutZone { is_required: is_event_time }),
             FieldUse::Key | FieldUse::Bool | FieldUse::Other => None,
         }
+    }
+
+    /// For a field inside a list, the name of the member that it reads, which is empty for a whole item, and its type.
+    pub(super) fn list_member(&self) -> (String, ItemKind) {
+        let name = self.rest.iter().rev().find_map(PathStep::name).unwrap_or_default();
+        let rules = &self.field.rules;
+        let kind = match (self.usage, self.field.kind) {
+            _ if rules.pattern.is_some() || rules.encoding.is_some() => ItemKind::Typed(ValueType::Text),
+            // The decoder applies the zone of a field.
+            (FieldUse::Time, _) if rules.zone.is_some() => ItemKind::Inferred,
+            (FieldUse::Time, _) => ItemKind::Typed(ValueType::Timestamp),
+            (_, Some(declared)) => ItemKind::Typed(ResultType::from(declared).item()),
+            (FieldUse::Bool, None) => ItemKind::Typed(ValueType::Bool),
+            (FieldUse::Number, None) => ItemKind::Typed(ValueType::Float),
+            (FieldUse::Key | FieldUse::Other, None) => ItemKind::Typed(ValueType::Text),
+        };
+        (name.to_owned(), kind)
     }
 
     /// The cell with the type that a payload would have.

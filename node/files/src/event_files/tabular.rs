@@ -33,6 +33,7 @@ pub(super) fn read_csv<'p>(
     let selected = (0..table.names.len()).collect();
     // Converts local notations of numbers and dates, such as a decimal comma, while the rows are read.
     table.rewrite(layout.notations(), feed.notation);
+    table.rewrite_lists(layout.list_shapes(), feed.notation);
 
     let reader = Arc::new(TableReader { layout, selected, location: |path, line| RowLocation::Line(path, line) });
     reader.send(&mut table, feed)?;

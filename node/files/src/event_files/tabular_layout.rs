@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use arrow_schema::DataType;
 use featuregrid_actors::training::EventOrder;
-use featuregrid_protocol::plan::RecordPart;
+use featuregrid_protocol::plan::{PathStep, RecordPart};
 
 use super::EventFile;
 use super::column_warnings::header_warnings;
@@ -17,7 +17,7 @@ use super::columns::{FieldColumn, FieldUse, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
-use crate::input::{ColumnKind, ReadPlace, TimeUse, names};
+use crate::input::{ColumnKind, ListShape, ReadPlace, TimeUse, names};
 
 pub(super) struct TableLayout<'p> {
     pub(super) file: EventFile<'p>,
@@ -202,6 +202,24 @@ impl<'p> TableLayout<'p> {
 
         let log_times = self.record_times().map(|column| (column, ColumnKind::TimeWithoutZone { is_required: false }));
         kinds.into_iter().filter_map(|(column, kind)| Some((column, kind?))).chain(log_times)
+    }
+
+    /// The columns that hold lists: that of `explode`, and those that all their fields read as lists.
+    pub(super) fn list_shapes(&self) -> impl Iterator<Item = (usize, ListShape)> {
+        (0..self.names.len()).filter_map(|column| {
+            let readers = || self.fields.iter().filter(move |place| place.column == column);
+            let is_exploded = self.list.as_ref().is_some_and(|list| list.column == column);
+            let is_indexed = |place: &FieldColumn<'_>| matches!(place.rest, [PathStep::Index(_), ..]);
+            if is_exploded || (readers().next().is_some() && readers().all(is_indexed)) {
+                return Some((column, ListShape::Members(readers().map(FieldColumn::list_member).collect())));
+            }
+
+            // Only the fields of a table can be lists themselves.
+            let mut declared =
+                readers().map(|place| ListShape::of(place.field.kind.filter(|_| place.rest.is_empty())?));
+            let shape = declared.next()??;
+            declared.all(|other| other.as_ref() == Some(&shape)).then_some((column, shape))
+        })
     }
 
     /// The places that are read, for finding the zones of their times.

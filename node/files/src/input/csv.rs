@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray};
 use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
@@ -23,6 +23,7 @@ use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 use self::backslashes::StandardQuotes;
 use self::encoding::{CsvEncoding, windows_1252};
 use self::quotes::{RecordedInput, stray_quote};
+use super::lists::{ListRewriter, ListShape, UnclearList};
 use super::notation::{ColumnKind, ColumnRewriter, TableNotation};
 use super::text_signs::TextSigns;
 use super::{BATCH_BYTES, BATCH_ROWS, RowLocation, TableBatch, names};
@@ -138,6 +139,8 @@ pub struct CsvTable {
     /// The header cells as written, to recognize repeated headers.
     header: Vec<String>,
     rewriter: ColumnRewriter,
+    /// The columns of lists, by index.
+    lists: Vec<(usize, ListRewriter)>,
 }
 
 impl CsvTable {
@@ -162,6 +165,7 @@ impl CsvTable {
             encoding: if is_marked { CsvEncoding::Utf8 } else { CsvEncoding::Ascii },
             header: Vec::new(),
             rewriter: ColumnRewriter::default(),
+            lists: Vec::new(),
         };
 
         for _ in 0..=layout.title_rows {
@@ -190,6 +194,12 @@ impl CsvTable {
     pub fn rewrite(&mut self, columns: impl Iterator<Item = (usize, ColumnKind)>, notation: &TableNotation) {
         let named = columns.filter_map(|(column, kind)| Some((column, self.names.get(column)?.as_str(), kind)));
         self.rewriter = ColumnRewriter::new(named, notation, self.layout.separator);
+    }
+
+    /// Enables the conversion of the lists in these columns to JSON.
+    pub fn rewrite_lists(&mut self, columns: impl Iterator<Item = (usize, ListShape)>, notation: &TableNotation) {
+        let own = columns.filter(|(column, _)| *column < self.names.len());
+        self.lists = own.map(|(column, shape)| (column, ListRewriter::new(shape, notation.zone.as_deref()))).collect();
     }
 
     /// Like [`Self::rewrite`] for rows that were read before, in the columns that look like numbers or dates.
@@ -335,6 +345,16 @@ impl CsvTable {
         self.signs.has_unclear_backslashes.set(standard_quotes.is_unclear);
 
         self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
+        for (column, rewriter) in &mut self.lists {
+            let cells = &mut columns[*column];
+            let rewritten = rewriter.rewrite(cells.iter()).map_err(|UnclearList { row, message }| {
+                anyhow!("{}, column `{}`: {message}", RowLocation::Line(&self.path, numbers[row]), self.names[*column])
+            })?;
+            if !rewritten.is_empty() {
+                let rows = cells.iter().enumerate();
+                *cells = rows.map(|(row, cell)| rewritten.get(&row).map(String::as_str).or(cell)).collect();
+            }
+        }
         let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();
         Ok((!numbers.is_empty()).then_some(TableBatch { columns, numbers }))
     }

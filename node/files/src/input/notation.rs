@@ -335,7 +335,7 @@ fn replace(cells: &mut StringArray, read: impl Fn(&str) -> Option<Cow<'_, str>>)
 }
 
 /// Interprets a time without a UTC offset in `zone`. Returns `None` for any other cell.
-fn local_time(cell: &str, zone: &str) -> Option<Timestamp> {
+pub(super) fn local_time(cell: &str, zone: &str) -> Option<Timestamp> {
     if is_absolute(cell) { None } else { civil::parse(cell.trim(), zone) }
 }
 

@@ -33,6 +33,8 @@ pub(super) struct SpineOrigin {
     /// The pandas metadata of a Parquet file, which describes the column types.
     pub(super) pandas: Option<String>,
     pub(super) warnings: Vec<String>,
+    /// The indexes of the columns from CSV and from the names of folders.
+    pub(super) untyped_columns: Vec<usize>,
     /// Whether the zone of the command was needed to load the rows.
     pub(super) has_local_times: bool,
 }
@@ -125,6 +127,7 @@ impl SpineLoader<'_, '_> {
             let SpineCells::Json(cells) = &mut self.columns[column].cells else { continue };
             self.budget.take((self.origin.rows - cells.len()) * size_of::<Option<Box<str>>>())?;
             cells.resize(self.origin.rows, None);
+            self.origin.untyped_columns.extend(is_untyped.then_some(column));
             if is_untyped && !text_columns.iter().any(|text| names::are_alike(text, &name)) {
                 infer_type(cells);
             }

@@ -20,6 +20,7 @@
 mod cells;
 mod lists;
 mod load;
+mod missing_values;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -266,7 +267,7 @@ impl Spine {
         Ok(rows)
     }
 
-    /// Restricts the training set to some features, and adds a warning for those that are deprecated.
+    /// Restricts the training set to some features, and warns about those that are deprecated or lack a request value.
     ///
     /// # Errors
     /// A name is unknown, the spine lacks a join key, or a list in CSV is ambiguous.
@@ -279,6 +280,11 @@ impl Spine {
         }
 
         self.rewrite_lists(plan)?;
+        // A file of JSON lines without rows has no columns either.
+        if !self.columns.is_empty() {
+            let missing = self.missing_value_warnings(plan);
+            self.origin.warnings.extend(missing);
+        }
 
         let service = if let FeatureSelection::Service(name) = selection { name } else { "" };
         let deprecations = plan.reads().deprecations(&self.results(plan), service);

@@ -67,7 +67,7 @@ def test_time_of_completeness_advances_without_events(grid: fg.Client, store: Pa
     grid.push("payments", event)
     grid._write_history(PATIENCE)
     now = datetime.now(timezone.utc)
-    spine: list[dict[str, Any]] = [{"user_id": event["user_id"], "as_of": now}]
+    spine: list[dict[str, Any]] = [{"user_id": event["user_id"], "as_of": now, "amount": None}]
     with pytest.raises(fg.IncompleteHistory) as refused:
         fg.training_set(grid, store.as_uri(), spine)
     assert refused.value.complete_until and event["ts"] < refused.value.complete_until < now

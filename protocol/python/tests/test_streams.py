@@ -27,7 +27,9 @@ from featuregrid._offline.events import absolute_path
 NOON = datetime(2024, 1, 1, 12, tzinfo=timezone.utc)
 # Unless they are sorted, all but the first are late.
 EVENTS = pa.Table.from_pylist([payment(user_id="u1", ts=NOON - timedelta(minutes=5 * age)) for age in range(1, 8)])
-SPINE = pa.table({"user_id": ["u1", "u2", "u1"], "as_of": [NOON, NOON, NOON - timedelta(minutes=12)]})
+SPINE = pa.table(
+    {"user_id": ["u1", "u2", "u1"], "as_of": [NOON, NOON, NOON - timedelta(minutes=12)], "amount": [1, 2, 3]}
+)
 ROWS = pa.table({"k": ["a", "b", "c", "d", "e"], "v": range(5)})
 FILES = ["_SUCCESS", "featuregrid-export.parquet"]
 

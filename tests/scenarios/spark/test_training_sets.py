@@ -270,6 +270,13 @@ def test_warnings_of_the_program_and_of_executors_are_issued_on_the_driver(lab, 
         assert [it.filename for it in caught if text in str(it.message)] == [__file__]
 
 
+def test_missing_request_value_is_named_one_time(lab, small):
+    spine = lab.frame(small.spine).drop("price")
+    with pytest.warns(lab.package.DataWarning) as caught:
+        lab.training_set(STRICT, small.url, spine, features="spend", part_rows=400).unpersist()
+    assert sum("no column for the request value `price`" in str(it.message) for it in caught) == 1
+
+
 def test_executors_without_the_program_or_the_package_of_the_driver_are_refused(lab, small, monkeypatch):
     (old_program := lab.servers.write("old", "#!/bin/sh\necho featuregrid 0.0.1\n")).chmod(0o755)
     old_package = shutil.copytree(Path(lab.package.__file__).parents[1], lab.servers.path("package"))

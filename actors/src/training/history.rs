@@ -10,13 +10,14 @@
 //! For example, take a payment that happened at 10:00 and was applied at 10:05. A query for 10:03 includes it in the
 //! mode *as happened*, but not in the mode *as known*, which reproduces what was served.
 //!
-//! The input supplies a visibility time for each record, which is corrected in three cases:
+//! The input supplies a visibility time for each record, which is corrected in four cases:
 //!
 //! - The rows of a table whose loads are unknown are visible from the start (`effective_applied_at`).
 //! - The times of a derived source are raised so that they never decrease (also `effective_applied_at`).
 //! - The *backlog*, which the topic already had at the cluster's first start, is visible from its event times.
 //!   Otherwise no query before that start would see any event. `visible_from` makes this correction for each row,
 //!   and `note` for the summary of the partition.
+//! - An imported record with a known arrival is visible from then on (`delay_next`).
 //!
 //! A *token* is the offsets that a served reply included. An *import* supplies past events from files, through a
 //! partition of its own, and replaces the topic's events of the same times.
@@ -154,6 +155,8 @@ struct HistoryPartition {
     advances: Vec<ClockAdvance>,
     /// The records in the decoder's open chunk of rows, in order.
     open: Vec<UnflushedRecord>,
+    /// The arrival of the next record, if it is imported and has one.
+    next_arrival: Option<Timestamp>,
 }
 
 impl HistoryPartition {
@@ -420,8 +423,17 @@ impl TrainingHistory {
             timeline: EventTimeline::default(),
             advances: Vec::new(),
             open: Vec::new(),
+            next_arrival: None,
         });
         Ok(())
+    }
+
+    /// Hides the rows of the next record of a registered import until its `arrival`. An import is sorted by event time,
+    /// so its arrivals may fall. They therefore affect neither the order of the partition nor its clock.
+    pub fn delay_next(&mut self, partition: PartitionId, arrival: Timestamp) {
+        if let Some(partition) = self.partitions.get_mut(&partition) {
+            partition.next_arrival = Some(arrival);
+        }
     }
 
     /// Adds the next record of a partition, with its visibility time if known.
@@ -545,7 +557,8 @@ impl TrainingHistory {
             self.spill_if_full()?;
             return Ok(outcome);
         }
-        partition.open.push(UnflushedRecord { offset, applied_at: applied_at_or_min, is_repeated });
+        let applied_at = partition.next_arrival.take().unwrap_or(Timestamp::MIN).max(applied_at_or_min);
+        partition.open.push(UnflushedRecord { offset, applied_at, is_repeated });
         if partition.decoder.is_full() {
             self.flush(id);
             self.spill_if_full()?;

@@ -214,7 +214,10 @@ impl<'a> ReplaySchedule<'a> {
                 VisibleRows::Changes(time) => return time.sees(event_time, origin.applied_at),
                 VisibleRows::AppliedBy(time) => PartitionCutoff::AppliedBy(time),
                 VisibleRows::Token(token, as_of) => {
-                    super::queries::token_cutoff(&self.queries.tokens[token as usize], as_of, origin.partition)
+                    // Serving ignores the arrivals of imported rows, and a token reproduces what was served.
+                    let token = &self.queries.tokens[token as usize];
+                    let cutoff = super::queries::token_cutoff(token, as_of, origin.partition);
+                    return cutoff.sees(offset, origin.applied_at.min(event_time));
                 }
             };
             cutoff.sees(offset, origin.applied_at)

@@ -44,7 +44,7 @@ pub use self::json::{JsonLayout, JsonRows, members};
 pub use self::lists::{ItemKind, ListRewriter, ListShape, UnclearList};
 pub use self::local_times::{LocalTimes, ReadPlace, TimeUse};
 pub use self::notation::ColumnKind;
-pub use self::notation::{DateOrder, DecimalMark, TableNotation, ZoneScope};
+pub use self::notation::{ArrivalTimes, DateOrder, DecimalMark, TableNotation, ZoneScope};
 pub use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
 pub use self::text_signs::TextSigns;

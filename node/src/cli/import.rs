@@ -15,9 +15,12 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
 use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport, find_source};
+use featuregrid_files::input::{ArrivalTimes, TableNotation};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportId, ImportIndex};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
@@ -58,6 +61,11 @@ pub(super) struct ImportArguments {
     /// State that the source had no event before its imports, so that no window lacks any.
     #[arg(long)]
     complete: bool,
+    /// Column with the time at which each event arrived, for example applied_at [default: its own time].
+    ///
+    /// In training sets with --known as-known, an event then counts from its arrival. Reads are not affected.
+    #[arg(long, value_name = "COLUMN")]
+    arrival_column: Option<String>,
     /// Check the files, and print the times that are safe as --until.
     #[arg(long)]
     dry_run: bool,
@@ -179,6 +187,16 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let mut client = client::admin(&arguments.address, STARTUP_WAIT).await?;
     let (plan, level) = super::definitions::running(&arguments.address).await?;
     let source = find_source(&plan, level, &arguments.source)?;
+    let arrivals = match &arguments.arrival_column {
+        Some(column) => {
+            level
+                .require(FormatLevel::IMPORT_ARRIVALS, "an import with --arrival-column")
+                .map_err(ClassifiedError::from)?;
+            print_warnings(&about_lookups(&plan, source));
+            ArrivalTimes::Column(column.clone())
+        }
+        None => ArrivalTimes::Ignored,
+    };
     let declared = &plan.sources[source];
     let allowed_lateness = declared.allowed_lateness;
 
@@ -193,7 +211,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         skip_invalid: arguments.skip_invalid,
         memory: memory_budget(arguments.memory),
         registry: arguments.format.registry(&plan)?,
-        notation: arguments.format.notation(),
+        notation: TableNotation { arrivals, ..arguments.format.notation() },
     };
     let read = |downloads: &BucketFiles| {
         let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES")).collect::<Result<_, _>>()?;
@@ -205,6 +223,22 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     };
     let prepared = tokio::task::block_in_place(|| BucketFiles::with(read))?;
     Ok(PreparedFiles { prepared, from, allowed_lateness })
+}
+
+/// A warning for each derived source that looks up a view of `source`, because lookups ignore the arrivals.
+fn about_lookups(plan: &Plan, source: SourceId) -> Vec<String> {
+    let derivations = plan.derivations();
+    let mut warnings = Vec::new();
+    for derived in derivations.derived_sources() {
+        if let Some(view) = derivations.looked_up(derived).find(|view| plan.sources.root_source(view.source) == source)
+        {
+            warnings.push(format!(
+                "`{}` looks up `{}`, and lookups ignore --arrival-column, so they may include events that had not arrived yet",
+                plan.sources[derived].name, view.name
+            ));
+        }
+    }
+    warnings
 }
 
 fn end_of_interval(arguments: &ImportArguments) -> anyhow::Result<Timestamp> {

@@ -94,6 +94,8 @@ impl FormatLevel {
     pub const TRUSTED_REPORTS: Self = Self::FIVE;
     /// A table's loader applies the `zone` of a field to the times of Parquet that have none.
     pub const LOCAL_PARQUET_TIMES: Self = Self::FIVE;
+    /// An imported row can have the time of its arrival.
+    pub const IMPORT_ARRIVALS: Self = Self::FIVE;
     /// A table's loader copies all versions in its first load, stores every move of its position, and remembers what
     /// has happened to its topic.
     pub const TOPIC_LEDGERS: Self = Self::FIVE;

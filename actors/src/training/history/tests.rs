@@ -119,6 +119,24 @@ fn incomparable_tokens_are_evaluated_correctly() {
 }
 
 #[test]
+fn arrival_of_an_imported_row_counts_for_times_but_not_for_tokens() {
+    let import = PartitionId::import(SourceId(0));
+    let at = |seconds: i64| VisibilityCutoff::At(Timestamp(seconds * 1_000_000));
+    let token = VisibilityCutoff::Token(featuregrid_protocol::position::OffsetVector::default());
+    let (mut history, queries) = history_with_queries(TrainingMode::AsKnown, &[at(10), at(89), at(90), token]);
+    history.register_partition(import).unwrap();
+    for (offset, arrival) in [(0, Some(90_000_000)), (1, Some(10_000_000)), (2, None)] {
+        if let Some(arrival) = arrival {
+            history.delay_next(import, Timestamp(arrival));
+        }
+        let payload = Some(&br#"{"user_id":"u1","ts":0}"#[..]);
+        let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: true, payload, ..RawRecord::default() };
+        history.record(import, &record, Some(Timestamp(0))).unwrap();
+    }
+    assert_eq!(counts(history, queries), [2, 2, 3, 3].map(Value::Int));
+}
+
+#[test]
 fn invalid_input_is_rejected() {
     let name = "partition 0 of `payments`";
     let at = [VisibilityCutoff::At(Timestamp(10))];

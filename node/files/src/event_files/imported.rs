@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::path::PathBuf;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use featuregrid_actors::decode::DecodedField;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -44,6 +44,8 @@ pub(crate) enum ImportedRow<'a> {
         #[serde(borrow)]
         cells: Vec<TableCell<'a>>,
     },
+    /// An encoded row of another variant, with the time at which it first arrived. Needs format level 5.
+    Arrived { arrival: Timestamp, row: &'a [u8] },
 }
 
 impl<'a> ImportedRow<'a> {
@@ -57,18 +59,29 @@ impl<'a> ImportedRow<'a> {
         }
     }
 
-    /// Encodes `new` in place of a stored row, and keeps that row's payload format and log timestamp.
+    /// Encodes `new` in place of a stored row, and keeps that row's payload format and times.
     fn replace(encoded: &'a [u8], new: &'a TableRecord) -> anyhow::Result<Vec<u8>> {
-        let (is_json, log_timestamp) = match codec::decode_body(encoded, ROW)? {
+        let (row, arrival) = Self::decode(encoded)?;
+        let (is_json, log_timestamp) = match row {
             Self::Record { is_json, log_timestamp, .. } => (is_json, log_timestamp),
-            Self::Cells { .. } => (false, None),
+            Self::Cells { .. } | Self::Arrived { .. } => (false, None),
         };
         let [payload, key] = [&new.payload, &new.key].map(Option::as_deref);
-        Self::Record { payload, is_json, key, headers: new.headers.clone(), log_timestamp }.encode()
+        Self::Record { payload, is_json, key, headers: new.headers.clone(), log_timestamp }.encode(arrival)
     }
 
-    pub(crate) fn encode(&self) -> anyhow::Result<Vec<u8>> {
-        Ok(codec::encode_body(self, ROW)?)
+    pub(crate) fn encode(&self, arrival: Option<Timestamp>) -> anyhow::Result<Vec<u8>> {
+        let row = codec::encode_body(self, ROW)?;
+        let Some(arrival) = arrival else { return Ok(row) };
+        Ok(codec::encode_body(&ImportedRow::Arrived { arrival, row: &row }, ROW)?)
+    }
+
+    /// The reverse of [`Self::encode`].
+    fn decode(encoded: &'a [u8]) -> anyhow::Result<(Self, Option<Timestamp>)> {
+        Ok(match codec::decode_body(encoded, ROW)? {
+            Self::Arrived { arrival, row } => (codec::decode_body(row, ROW)?, Some(arrival)),
+            row => (row, None),
+        })
     }
 }
 
@@ -115,14 +128,15 @@ impl<'p> ImportReader<'p> {
 
     /// Encodes a row of a table again, with null in place of its before image.
     fn without_image(&self, encoded: &[u8]) -> anyhow::Result<Vec<u8>> {
-        let mut row = codec::decode_body(encoded, ROW)?;
+        let (mut row, arrival) = ImportedRow::decode(encoded)?;
         if let ImportedRow::Cells { table, cells } = &mut row {
             self.tables.get(*table).context("its table is not in the index")?.images.blank(cells);
         }
-        row.encode()
+        row.encode(arrival)
     }
 
-    /// Decodes row number `offset` of the import and passes it to `visitor`. The row counts as known from `time` on.
+    /// Decodes row number `offset` of the import and passes it to `visitor`. The row counts as known from `time` on,
+    /// unless it has a later arrival.
     pub fn read(
         &self,
         encoded: &[u8],
@@ -131,16 +145,19 @@ impl<'p> ImportReader<'p> {
         location: RowOfBlock<'_>,
         visitor: &mut impl RecordVisitor,
     ) -> anyhow::Result<()> {
+        let (row, arrival) = ImportedRow::decode(encoded)?;
         let metadata = FileRecord {
             partition: PartitionId::import(self.source).number(),
             offset: Some(offset),
             applied_at: Some(time),
+            arrival,
             // Imported rows bypass the lateness check.
             admit: true,
             ..FileRecord::default()
         };
 
-        match codec::decode_body(encoded, ROW)? {
+        match row {
+            ImportedRow::Arrived { .. } => bail!("the row is damaged, because it has two arrivals"),
             ImportedRow::Record { payload, is_json, key, headers, log_timestamp } => {
                 let [payload, key] = [payload, key].map(|bytes| bytes.map(Into::into));
                 visitor.record(
@@ -210,8 +227,8 @@ impl<'p> ImportBlock<'p> {
     /// The cells of a row; empty unless the row came from a tabular file.
     #[must_use]
     pub fn cells(&self, row: usize) -> Vec<TableCell<'_>> {
-        match codec::decode_body(&self.frames[self.rows[row].1.clone()], ROW) {
-            Ok(ImportedRow::Cells { cells, .. }) => cells,
+        match ImportedRow::decode(&self.frames[self.rows[row].1.clone()]) {
+            Ok((ImportedRow::Cells { cells, .. }, _)) => cells,
             _ => Vec::new(),
         }
     }
@@ -286,9 +303,13 @@ mod tests {
                 b"\x01\x03\n\0\x01\x01\x02\x01\x03\0\0\0\0\0\0\0@\x04\x011\x05\x01a\x06\x01b\x07\x02\x08\0\t\x02[]",
             ),
         ] {
-            assert_eq!(row.encode().unwrap(), stored);
+            assert_eq!(row.encode(None).unwrap(), stored);
             let read: ImportedRow<'_> = codec::decode_body(stored, ROW).unwrap();
             assert_eq!(read, row);
+
+            let arrived = row.encode(Some(Timestamp(1))).unwrap();
+            assert_eq!(arrived, [&[2, 2, stored.len() as u8][..], stored].concat());
+            assert_eq!(ImportedRow::decode(&arrived).unwrap(), (row, Some(Timestamp(1))));
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_actors::training::EventOrder;
-use featuregrid_protocol::plan::{RecordFormat, RecordPart};
+use featuregrid_protocol::plan::{PathStep, RecordFormat, RecordPart};
 use serde_json::value::RawValue;
 
 use super::EventFile;
@@ -20,7 +20,7 @@ use super::log_record::{FileRecord, LogColumn};
 use super::member_warnings::MemberWarnings;
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::{TableCell, repaired};
-use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
+use crate::input::{ArrivalTimes, BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
 
 pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
 
@@ -42,7 +42,12 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     // A producer that sends the file line by line also sends its byte order mark. So the mark is restored, and the
     // source's `reading` setting decides its effect, as in a topic.
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !has_log_records;
-    let reader = Arc::new(JsonReader { file, order, has_log_records, is_json, restores_mark, added_members });
+    if feed.notation.arrivals == ArrivalTimes::Ignored && has_applied_at(&file, has_log_records, &first_members) {
+        feed.warn(file.path(), ArrivalTimes::IGNORED_WARNING.to_owned())?;
+    }
+    let arrival_member = feed.notation.arrivals.column().map(str::to_owned);
+    let reader =
+        Arc::new(JsonReader { file, order, has_log_records, is_json, restores_mark, added_members, arrival_member });
 
     let mut member_warnings = MemberWarnings::new(&reader.added_members, is_tabular);
     let mut rows = [Ok((first_line, first_text))].into_iter().chain(rows).peekable();
@@ -59,6 +64,13 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
         filled?;
     }
     Ok(())
+}
+
+/// Whether a row has a member `applied_at` that is not a field of its source.
+fn has_applied_at(file: &EventFile<'_>, is_log_record: bool, row: &JsonMembers<'_>) -> bool {
+    let name = LogColumn::AppliedAt.name();
+    let is_declared = || file.source.slots().any(|field| field.path.first().and_then(PathStep::name) == Some(name));
+    member(row, name).is_some() && (is_log_record || !is_declared())
 }
 
 /// Whether the payloads must be decoded as JSON rather than in the source's `format`, judged by the first row.
@@ -89,6 +101,7 @@ impl<'p> PayloadSender<'p> {
             is_json: true,
             restores_mark: false,
             added_members,
+            arrival_member: None,
         });
         Ok(Self(JsonBlock { reader, text: String::new(), rows: Vec::new() }))
     }
@@ -116,6 +129,8 @@ struct JsonReader<'p> {
     restores_mark: bool,
     /// Supplies declared members that a payload lacks, from a similarly named member or a `name=value` folder.
     added_members: AddedMembers<'p>,
+    /// The member with the arrivals that an import stores.
+    arrival_member: Option<String>,
 }
 
 pub struct JsonBlock<'p> {
@@ -143,7 +158,8 @@ impl JsonBlock<'_> {
     }
 
     pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
-        let JsonReader { ref file, order, has_log_records, is_json, restores_mark, ref added_members } = *self.reader;
+        let JsonReader { ref file, order, has_log_records, is_json, restores_mark, ref added_members, .. } =
+            *self.reader;
         for index in rows {
             let (line, place) = self.rows[index].clone();
             let at = RowLocation::Line(file.path(), line);
@@ -156,13 +172,23 @@ impl JsonBlock<'_> {
 
             let record = if has_log_records { log_record(&text, order) } else { payload_record(&text, file) };
             record
-                .and_then(|record| {
+                .and_then(|mut record| {
+                    if let Some(name) = &self.reader.arrival_member {
+                        read_arrival(&mut record, name, original)?;
+                    }
                     visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at: &at })
                 })
                 .with_context(|| at.to_string())?;
         }
         Ok(())
     }
+}
+
+/// Sets the arrival of `record` from the member `name` of its row, if the row has one.
+fn read_arrival(record: &mut FileRecord<'_>, name: &str, text: &str) -> anyhow::Result<()> {
+    let json = repaired(text);
+    let row = members(&json).unwrap_or_default();
+    record.set_arrival(name, member(&row, name).map_or(TableCell::Null, TableCell::of_json))
 }
 
 /// The JSON text of a member. An exact name is preferred to one that differs in case.

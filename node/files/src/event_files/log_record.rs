@@ -83,6 +83,8 @@ pub struct FileRecord<'a> {
     pub log_timestamp: Option<Timestamp>,
     /// When the record became visible to reads.
     pub applied_at: Option<Timestamp>,
+    /// For a row of an import, when it first arrived. Unlike `applied_at`, it may fall from one record to the next.
+    pub arrival: Option<Timestamp>,
     /// Whether the record bypasses the lateness check.
     pub admit: bool,
     pub payload: Option<Cow<'a, [u8]>>,
@@ -149,6 +151,15 @@ impl<'a> FileRecord<'a> {
 
     pub fn set(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
         self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
+    }
+
+    /// Sets the arrival from a cell of the column `name`.
+    pub(crate) fn set_arrival(&mut self, name: &str, cell: TableCell<'_>) -> anyhow::Result<()> {
+        self.arrival = match cell.with_whole_floats() {
+            TableCell::Null => None,
+            time => Some(timestamp(time).with_context(|| format!("column `{name}`"))?),
+        };
+        Ok(())
     }
 
     /// Like [`Self::set`], with fast paths for the column types of the event history.

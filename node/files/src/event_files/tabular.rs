@@ -156,6 +156,11 @@ impl TableBlock<'_> {
                 record.set_from(*part, &columns[*column], index).with_context(|| at.to_string())?;
             }
 
+            if let Some(column) = self.reader.layout.arrival {
+                let name = &self.reader.layout.names[column];
+                record.set_arrival(name, columns[column].cell(index)).with_context(|| at.to_string())?;
+            }
+
             // A file of the event history has one row for each event of an exploded record, numbered in the column
             // `row_number`. Row 0 has the payload with all these events, so the other rows are skipped.
             let is_further_row = |column: usize| matches!(columns[column].cell(index), TableCell::Int(1..));

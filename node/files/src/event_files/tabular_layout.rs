@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use arrow_schema::DataType;
 use featuregrid_actors::training::EventOrder;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::plan::{PathStep, RecordPart};
 
 use super::EventFile;
@@ -17,7 +18,7 @@ use super::columns::{FieldColumn, FieldUse, respell_nested};
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
-use crate::input::{ColumnKind, ListShape, ReadPlace, TimeUse, names};
+use crate::input::{ArrivalTimes, ColumnKind, ListShape, ReadPlace, TimeUse, names};
 
 pub(super) struct TableLayout<'p> {
     pub(super) file: EventFile<'p>,
@@ -40,6 +41,8 @@ pub(super) struct TableLayout<'p> {
     pub(super) list: Option<ListColumn<'p>>,
     /// The event history has a line for each row of an exploded record. This column numbers them.
     pub(super) row_number: Option<usize>,
+    /// The column with the arrivals that an import stores.
+    pub(super) arrival: Option<usize>,
 }
 
 impl<'p> TableLayout<'p> {
@@ -77,6 +80,7 @@ impl<'p> TableLayout<'p> {
             log: Vec::new(),
             list: None,
             row_number: None,
+            arrival: None,
         };
         layout.find_fields(feed)?;
 
@@ -84,6 +88,7 @@ impl<'p> TableLayout<'p> {
         let is_unordered = layout.find(LogColumn::Offset).is_none();
         layout.order = feed.begin_file(is_unordered)?;
         layout.find_log_columns(feed)?;
+        layout.find_arrival(feed)?;
         Ok(layout)
     }
 
@@ -167,6 +172,27 @@ impl<'p> TableLayout<'p> {
         Ok(())
     }
 
+    fn find_arrival(&mut self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let path = self.file.path();
+        match &feed.notation.arrivals {
+            ArrivalTimes::Column(name) => {
+                let missing = || {
+                    anyhow!(ClassifiedError::invalid(format!(
+                        "{}: column `{name}` of --arrival-column is missing; the columns are {}",
+                        path.display(),
+                        names::listed(self.names.iter())
+                    )))
+                };
+                self.arrival = Some(names::find(self.names.iter(), name).ok_or_else(missing)?);
+            }
+            ArrivalTimes::Ignored if self.find(LogColumn::AppliedAt).is_some() => {
+                feed.warn(path, ArrivalTimes::IGNORED_WARNING.to_owned())?;
+            }
+            ArrivalTimes::Ignored | ArrivalTimes::NotImported => {}
+        }
+        Ok(())
+    }
+
     /// The index of a column of the log. A declared field takes precedence.
     fn find(&self, column: LogColumn) -> Option<usize> {
         let has = |name: &str| self.names.iter().any(|existing| existing == name);
@@ -200,7 +226,9 @@ impl<'p> TableLayout<'p> {
             }
         }
 
-        let log_times = self.record_times().map(|column| (column, ColumnKind::TimeWithoutZone { is_required: false }));
+        // A field may read the column of the arrivals, and then decides how it is converted.
+        let log_times = self.record_times().filter(|column| self.fields.iter().all(|field| field.column != *column));
+        let log_times = log_times.map(|column| (column, ColumnKind::TimeWithoutZone { is_required: false }));
         kinds.into_iter().filter_map(|(column, kind)| Some((column, kind?))).chain(log_times)
     }
 
@@ -238,7 +266,7 @@ impl<'p> TableLayout<'p> {
     /// The columns with the times at which a record was logged and has arrived.
     fn record_times(&self) -> impl Iterator<Item = usize> {
         let times = self.log.iter().filter(|(part, _)| matches!(part, LogColumn::LogTimestamp | LogColumn::AppliedAt));
-        times.map(|(_, column)| *column)
+        times.map(|(_, column)| *column).chain(self.arrival)
     }
 
     pub(super) fn uses(&self, column: usize) -> bool {

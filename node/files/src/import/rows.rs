@@ -143,9 +143,14 @@ impl<'p> RowChecker<'p> {
     }
 
     /// Decodes and counts one row, and passes it to the sorter if it has an event in the imported interval.
-    fn add(&mut self, imported: &ImportedRow<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let Self { trial, counts, options: ImportOptions { skip_invalid, .. }, .. } = self;
-        let encoded = imported.encode()?;
+    fn add(
+        &mut self,
+        imported: &ImportedRow<'_>,
+        arrival: Option<Timestamp>,
+        location: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let Self { trial, counts, options: ImportOptions { skip_invalid, notation, .. }, .. } = self;
+        let encoded = imported.encode(arrival)?;
         trial.times.clear();
         // Decoding fills `trial.times` and `trial.problem`. The row's time is not known yet, so `MIN` is a placeholder.
         self.reader.read(&encoded, counts.rows, Timestamp::MIN, location, trial)?;
@@ -154,6 +159,9 @@ impl<'p> RowChecker<'p> {
         let mut problem = trial.problem.take();
         if problem.is_none() && encoded.len() > RECORD_BYTES_MAX {
             problem = Some(format!("it has more than {RECORD_BYTES_MAX} bytes"));
+        }
+        if problem.is_none() && !trial.times.is_empty() {
+            problem = notation.arrivals.column().and_then(|column| arrival_problem(column, arrival));
         }
         if !*skip_invalid && let Some(problem) = &problem {
             bail!(ClassifiedError::invalid(format!("{problem}; correct the row, or add --skip-invalid")));
@@ -216,6 +224,13 @@ impl<'p> RowChecker<'p> {
     }
 }
 
+/// Why the arrival from `column` is unusable. Such a row would silently be known from its own time.
+fn arrival_problem(column: &str, arrival: Option<Timestamp>) -> Option<String> {
+    let Some(time) = arrival else { return Some(format!("its arrival `{column}` is missing")) };
+    let when = epoch::implausibility(time)?;
+    Some(format!("its arrival `{column}` is {time}, {when}, instead of a time or milliseconds since 1970"))
+}
+
 pub(crate) const NO_SPACE: &str = "cannot write a temporary file; set TMPDIR to a folder with space for the events";
 
 /// Passes the rows of one block to a `RowChecker`.
@@ -231,20 +246,20 @@ impl RecordVisitor for BlockChecker<'_, '_, '_> {
         if record.source(self.checker.plan, source)? != source {
             bail!(ClassifiedError::invalid("the row is of another source; import the files of each source separately"));
         }
-        self.checker.add(&ImportedRow::of(record), location)
+        self.checker.add(&ImportedRow::of(record), record.arrival, location)
     }
 
     fn event(
         &mut self,
         _: SourceId,
-        _: &FileRecord<'_>,
+        record: &FileRecord<'_>,
         fields: &[DecodedField<'_>],
         location: RowOfBlock<'_>,
     ) -> anyhow::Result<()> {
         let BlockRows::Table(block) = &self.block.rows else { bail!("the row has neither a payload nor columns") };
         let table = *self.table.get_or_insert_with(|| self.checker.table_number(block.header()));
         self.checker.check_id(fields)?;
-        self.checker.add(&ImportedRow::Cells { table, cells: block.cells(location.index) }, location)
+        self.checker.add(&ImportedRow::Cells { table, cells: block.cells(location.index) }, record.arrival, location)
     }
 }
 

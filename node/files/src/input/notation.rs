@@ -32,6 +32,7 @@ pub struct TableNotation {
     pub zone_scope: ZoneScope,
     /// The column with the evaluation times in a spine (the keys and times of a training set), unless it is `as_of`.
     pub as_of_column: Option<String>,
+    pub arrivals: ArrivalTimes,
     /// Set if the notation comes from a table's definition, so that messages advise its settings instead of
     /// command-line flags.
     pub lacks_flags: bool,
@@ -44,6 +45,25 @@ impl TableNotation {
         let is_open = self.zone.is_some() && self.zone_scope == ZoneScope::AllFiles;
         let zone_scope = if is_open && paths.any(may_have_csv) { ZoneScope::NotParquet } else { self.zone_scope };
         Self { zone_scope, ..self.clone() }
+    }
+}
+
+/// Where an import finds the times at which its rows first arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ArrivalTimes {
+    /// The command is not an import.
+    #[default]
+    NotImported,
+    /// The import stores none, and warns if the files seem to have them.
+    Ignored,
+    Column(String),
+}
+
+impl ArrivalTimes {
+    pub(crate) const IGNORED_WARNING: &str = "`applied_at` is ignored, so in training sets each event is known from its own time; to keep the arrivals, add `--arrival-column applied_at`";
+
+    pub(crate) fn column(&self) -> Option<&str> {
+        if let Self::Column(name) = self { Some(name) } else { None }
     }
 }
 

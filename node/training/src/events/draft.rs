@@ -24,6 +24,10 @@ struct DraftDecoder<'a> {
 
 impl RecordVisitor for DraftDecoder<'_> {
     fn record(&mut self, default_source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        // A draft cannot hold an arrival.
+        if record.arrival.is_some() {
+            return Ok(());
+        }
         // A record without an offset gets the placeholder 0, because the preceding records are not counted yet.
         let (partition, raw) = record.to_raw(self.plan, record.source(self.plan, default_source)?, |_| 0)?;
         if let Some(decoder) = self.drafter.decoder_mut(partition) {
@@ -41,6 +45,9 @@ impl RecordVisitor for DraftDecoder<'_> {
         fields: &[DecodedField<'_>],
         row: RowOfBlock<'_>,
     ) -> anyhow::Result<()> {
+        if record.arrival.is_some() {
+            return Ok(());
+        }
         let (partition, event) = record.to_event(self.plan, source, fields, |_| 0)?;
         self.drafter.event(origin(partition, record, row), &event);
         Ok(())

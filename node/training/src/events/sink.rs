@@ -215,6 +215,9 @@ impl RecordVisitor for OrderedDecoder<'_> {
             schemas.prepare(decoder, record, &raw)?;
         }
 
+        if let Some(arrival) = record.arrival {
+            self.history.delay_next(partition, arrival);
+        }
         let outcome = self.history.record(partition, &raw, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
             self.report.record(decoder, &raw, outcome, || row.at.to_string());
@@ -235,6 +238,9 @@ impl RecordVisitor for OrderedDecoder<'_> {
         // Called only to register the partition and to supply the lookups.
         self.decoder(partition, event.offset)?;
 
+        if let Some(arrival) = record.arrival {
+            self.history.delay_next(partition, arrival);
+        }
         let outcome = self.history.event(partition, &event, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
             self.report.event(decoder, &event, outcome, || row.at.to_string());

@@ -53,6 +53,7 @@ class ImportOptions(TypedDict, total=False):
     append: bool
     start: Time | None
     complete: bool
+    arrival_column: str | None
     skip_invalid: bool
     allow_gap: bool
     memory: str | None
@@ -160,8 +161,9 @@ class ClientBase:
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
         catalog.source(source).require_events()
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
+            skips_invalid, arrival = options.get("skip_invalid", False), options.get("arrival_column")
             paths = import_paths(
-                events, catalog.input_source(source), catalog, zone, folder, show, options.get("skip_invalid", False)
+                events, catalog.input_source(source), catalog, zone, folder, show, skips_invalid, arrival
             )
             arguments = [*flags(**values), "--", source, *paths]
             return run_blocking(partial(self._backend.import_files, arguments, show), seconds)

@@ -33,6 +33,8 @@ _ARGUMENTS = {
     "`--zone`": "`zone`",
     "--skip-invalid": "skip_invalid=True",
     "--skip": "`skip`",
+    "--arrival-column applied_at": 'arrival_column="applied_at"',
+    "--arrival-column": "`arrival_column`",
     "--allow-gap": "allow_gap=True",
     "--append": "append=True",
     "--from and --until": "`start` and `until`",

@@ -208,6 +208,8 @@ class Client(ClientBase):
             append: Whether to add the time from the `until` of the last import to this one.
             start: Replaces only the time from here to `until`, like `--from`.
             complete: Whether the source had no event before its imports, so that no window lacks any.
+            arrival_column: The column with the time at which each event arrived, for example "applied_at". In training
+                sets as known, an event then counts from its arrival, and not from its own time.
             timeout, progress: As in `apply`.
             skip_invalid: Whether to count rows without a usable time, instead of failing.
             allow_gap: Whether to continue although events between these and the topic are missing.

@@ -92,6 +92,7 @@ def import_paths(
     folder: Path,
     show: ShowProgress,
     skips_invalid: bool,
+    arrival_column: str | None = None,
 ) -> list[str]:
     """With `skips_invalid`, a row without a usable time is left for the program to count."""
     if paths := paths_of(events):
@@ -99,16 +100,25 @@ def import_paths(
     path = folder / "events.parquet"
     with closing(read_chunks(events, "events", zone, show)) as chunks:
         first = next(chunks)
-        tables = (_for_import(chunk, source, catalog, skips_invalid) for chunk in chain([first], chunks))
+        tables = (
+            _for_import(chunk, source, catalog, skips_invalid, arrival_column) for chunk in chain([first], chunks)
+        )
         ordered = sort_tables(tables, ["offset"], folder) if has_records(first) else tables
         write_parquet(ordered, path, "events", FRAME_METADATA)
     return [str(path)]
 
 
-def _for_import(table: InputTable, source: Source, catalog: Catalog, skips_invalid: bool) -> Any:
+def _for_import(
+    table: InputTable, source: Source, catalog: Catalog, skips_invalid: bool, arrival_column: str | None
+) -> Any:
     if has_records(table):
-        return _records(table)
-    converted = _fields(table, source, catalog, as_known=False, skips_invalid=skips_invalid)
+        converted = _records(table)
+    else:
+        converted = _fields(table, source, catalog, as_known=False, skips_invalid=skips_invalid)
+    if arrival_column and arrival_column not in converted.column_names:
+        converted = converted.append_column(arrival_column, time_array(table, arrival_column, nullable=skips_invalid))
+    if has_records(table):
+        return converted
     # Later definitions may declare the other columns.
     for name in table.names:
         if name not in converted.column_names:

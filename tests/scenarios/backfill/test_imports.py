@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from file_tables import HEAD
 from past_payments import DAY, FIELDS, LONG, RECENT, PastPayments, iso, refused, view, write_history
 from servers import WAIT, featuregrid, json_lines, until
 
@@ -188,3 +189,14 @@ def test_event_history_of_another_cluster_is_imported(servers, kafka, s3):
     node = servers.node("--definitions", file, "--ranges", 4).ready()
     node.command("import", "payments", f"{payments.store}/history/source=payments/", "--until", iso(payments.as_of))
     assert payments.differing([node], file) == 0
+
+
+def test_only_a_topic_with_events_gives_the_warning_about_delayed_ones(servers):
+    node = servers.node("--definitions", servers.write("definitions.yaml", HEAD), "--ranges", 2).ready()
+    past = servers.write_lines("past.jsonl", [{"k": "a", "ts": iso(time.time() - 3600)}])
+    command = ["import", "s", past, "--complete", "--until", iso(time.time() - 60), "--dry-run"]
+    assert "beyond --until" not in (done := node.command(*command)).stdout + done.stderr
+
+    node.command("push", "s", json.dumps({"k": "a", "ts": iso(time.time())}))
+    node.digest()
+    assert "beyond --until" in (done := node.command(*command)).stdout + done.stderr

@@ -258,15 +258,14 @@ impl ImportDraft<'_> {
         })
     }
 
-    /// Warns if the files may lack delayed events from before the seam. Appends to a source whose topic has no events
-    /// get no warning, so that users who only import files do not see it every time.
+    /// Warns if the files may lack delayed events from before the seam. A topic without events has none that the
+    /// files could lack, so users who only import files get no warning.
     fn lateness_warning(&self, topic_has_events: bool) -> Option<String> {
         let ImportProposal { until, newest_in_files, .. } = self.proposal;
         let lateness = self.source.allowed_lateness;
-        let moves_seam =
-            topic_has_events && self.source.past.import.as_ref().is_some_and(|earlier| earlier.until() < until);
+        let moves_seam = self.source.past.import.as_ref().is_some_and(|earlier| earlier.until() < until);
         let may_lack_delayed_events =
-            (self.proposal.replaces_all() || moves_seam) && until + lateness > newest_in_files;
+            topic_has_events && (self.proposal.replaces_all() || moves_seam) && until + lateness > newest_in_files;
 
         may_lack_delayed_events.then(|| format!(
             "the files end at {newest_in_files}, and allowed_lateness is {lateness}, so they may lack delayed events from before --until; such events of the topic do not count; export files that reach {lateness} beyond --until"

@@ -2,6 +2,7 @@
 
 import json
 from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -47,7 +48,7 @@ def test_pandas_index_and_categories_are_preserved() -> None:
 
 def test_view_with_a_null_key_has_no_status() -> None:
     spine = pd.DataFrame({"user_id": [None, 1001], "merchant_id": EVENTS[0]["merchant_id"], "as_of": NOON})
-    result = fg.evaluate(DEFINITIONS, EVENTS, spine, features="fraud_v1")
+    result = fg.evaluate(DEFINITIONS, EVENTS, spine.assign(amount=None), features="fraud_v1")
     assert result["spend_1h__status"].tolist() == [pd.NA, "PRESENT"]
 
 
@@ -104,3 +105,27 @@ def test_progress_bar_is_shown_on_request(capsys: pytest.CaptureFixture[str]) ->
     assert capsys.readouterr().err == ""
     evaluate(SPINE, progress=True)
     assert "% of rows" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("frame", [pd.DataFrame, pl.DataFrame])
+def test_typed_request_values_of_a_frame_need_no_python_objects(frame: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    definitions = """project: shop
+entities: { user: { join_keys: [user_id] } }
+sources: { payments: { kafka: { topic: payments }, format: json, fields: { user_id: user_id }, event_timestamp: ts } }
+feature_views:
+  asked:
+    entity: user
+    source: payments
+    features: { n: { count: true, window: 1h } }
+    request: { at: timestamp, price: decimal(2), tip: decimal(2), items: int }
+    derived: { hour: hour_of_day(request.at), total: request.price * request.items + request.tip }
+"""
+    values = {"at": datetime(2024, 1, 1, 21), "price": 0.1, "tip": Decimal("1.50"), "items": 3}
+    rows = [SPINE[2] | values, SPINE[2] | values | {"at": None, "price": None, "tip": None}]
+    expected: list[dict[str, Any]] = [{"hour": 12, "total": 1.8}, {"hour": None, "total": None}]
+    found = fg.evaluate(definitions, EVENTS, rows, zone="Asia/Tokyo")
+    assert [{name: row[name] for name in expected[0]} for row in found] == expected
+
+    monkeypatch.setattr("featuregrid._offline.spine.convert_request", None)
+    table = pa.table(fg.evaluate(definitions, EVENTS, frame(rows), zone="Asia/Tokyo"))
+    assert table.select(list(expected[0])).to_pylist() == expected

@@ -75,6 +75,22 @@ def vector_array(table: InputTable, name: str) -> Any:
     return array.cast(pa.large_list(pa.float64()))
 
 
+def scalar_array(table: InputTable, name: str, item: str) -> Any:
+    """None unless the column has times or numbers for this declared type, which then need no Python object each."""
+    if item == "timestamp":
+        return _timestamps(table, name)
+    array = _uniform(table, name) if item in ("int", "decimal") else None
+    if array is None or pa.types.is_decimal128(array.type):
+        return array
+    # Among Python objects, Arrow would turn large integers into floats.
+    if _has_objects(table, name):
+        return None
+    is_finite = (
+        pa.types.is_float64(array.type) and pc.call_function("all", [pc.call_function("is_finite", [array])]).as_py()
+    )
+    return array if is_finite or pa.types.is_signed_integer(array.type) else None
+
+
 def field_array(table: InputTable, name: str) -> Any:
     array = unchanged_array(table, name)
     if pa.types.is_timestamp(_item_type(array)):

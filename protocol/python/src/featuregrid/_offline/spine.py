@@ -16,7 +16,7 @@ from .._encoding import convert_column
 from .._request_values import convert_request, program_text, request_columns
 from .._tables import InputTable
 from ..errors import InvalidRequest
-from .arrays import key_array, may_have_local_times, time_array, vector_array
+from .arrays import key_array, may_have_local_times, scalar_array, time_array, vector_array
 
 
 @dataclass(frozen=True)
@@ -166,6 +166,11 @@ def _time_columns(table: InputTable, selection: Selection, as_of_column: str) ->
 def _request_array(table: InputTable, name: str, column: str, selection: Selection) -> Any:
     if selection.request[name].dimension and (vectors := vector_array(table, column)) is not None:
         return vectors
+    of = selection.request[name]
+    # Only text serves for views that declare different types.
+    is_unanimous = all(view.request.get(name, of).item == of.item for view in selection.views)
+    if of.shape == "scalar" and is_unanimous and (scalars := scalar_array(table, column, of.item)) is not None:
+        return scalars
     values = convert_request(name, column, table.values(column), selection.request, table.zone)
     return pa.array(list(map(program_text, values)), pa.string())
 

@@ -29,7 +29,7 @@ pub(super) struct DisplayedFeature<'r> {
 }
 
 /// The features of the first entity of a reply.
-pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeature<'_>> {
+fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeature<'_>> {
     let columns = reply.features.iter();
     let shown = columns.map(|column| DisplayedFeature {
         feature: &column.feature,

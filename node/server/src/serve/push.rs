@@ -54,8 +54,8 @@ struct PushRead<'a> {
     caller: &'a CallerIdentity,
     requested: &'a RequestedResults,
     service: &'a str,
-    /// The requested views that are returned.
-    selections: Vec<ResultSelection>,
+    /// The read of the requested views that are returned.
+    read: JoinedRead<'a>,
     /// The request values by view, for the reads before and after the event.
     request_values: BTreeMap<usize, TypedRequestColumns>,
     /// The request values that nothing supplies.
@@ -131,14 +131,15 @@ async fn push_in_stages(
 
     let is_returned =
         |selection: &ResultSelection| returns == PushReturns::All || decoded.matches(&plan, selection.view);
-    let (selections, omitted): (Vec<_>, Vec<_>) = requested.selections().into_iter().partition(is_returned);
+    let joined_read = JoinedRead::new(&plan, requested.selections().into_iter().filter(is_returned).collect());
+    let omitted_views = omitted_views(&plan, &requested, &joined_read);
     let CallRequestValues { columns, unsupplied, .. } =
         request_values.fill(|view, declared| Some(vec![decoded.request_value(view, &declared.name)?]));
     let read = PushRead {
         caller,
         requested: &requested,
         service: &request.service,
-        selections,
+        read: joined_read,
         request_values: views.into_iter().zip(columns.iter().map(|values| values.repeated(2))).collect(),
         unsupplied,
     };
@@ -166,12 +167,20 @@ async fn push_in_stages(
         warning: warnings.join("; "),
         deprecations: deprecations(&plan, &source_plan.name),
         late: !matches!(lateness, PushLateness::InTime | PushLateness::Unknown),
-        omitted_views: omitted
-            .iter()
-            .map(|selection| plan.reads().readable(selection.view).name().to_owned())
-            .collect(),
+        omitted_views,
         all_features: returns == PushReturns::All,
     })
+}
+
+/// The names of the views of which `read` lacks a requested feature. A joined view may bring some features of another.
+fn omitted_views(plan: &Plan, requested: &RequestedResults, read: &JoinedRead<'_>) -> Vec<String> {
+    let is_whole = |wanted: &ResultSelection| {
+        let mut selections = read.direct.iter().chain(read.joined.iter().map(|(selection, _)| selection));
+        let found = selections.find(|selection| selection.view == wanted.view);
+        found.is_some_and(|found| wanted.results.iter().all(|result| found.index_of(*result).is_some()))
+    };
+    let omitted = requested.selections().into_iter().filter(|wanted| !is_whole(wanted));
+    omitted.map(|selection| plan.reads().readable(selection.view).name().to_owned()).collect()
 }
 
 /// Removes the names that the caller may not see. A message about an event may name any view of its source.
@@ -243,12 +252,11 @@ fn group_by_key(
 async fn read_before_and_after(
     node: &Arc<Node>,
     plan: &Plan,
-    PushRead { caller, requested, service, selections, request_values, unsupplied }: PushRead<'_>,
+    PushRead { caller, requested, service, read, request_values, unsupplied }: PushRead<'_>,
     decoded: &DecodedEvent,
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
-    let read = JoinedRead::new(plan, selections);
     let sent_in_read_order: Vec<TypedRequestColumns> =
         read.views().iter().map(|view| request_values[view].clone()).collect();
     let groups = group_by_key(plan, decoded, &read.direct, &sent_in_read_order);

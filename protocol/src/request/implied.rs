@@ -35,48 +35,43 @@ pub fn fill<'p, 'r>(
     unsupplied
 }
 
-/// The names of the request values that these results are computed from.
+/// The request values that a result is computed from. A value may be listed more than once.
 #[must_use]
-pub fn needed_names(plan: &Plan, results: impl IntoIterator<Item = ServiceResult>) -> BTreeSet<&str> {
-    let mut names = BTreeSet::new();
-    for ServiceResult { view, result } in results {
-        match plan.reads().readable(view) {
-            view if view.request().is_empty() => {}
-            ReadableView::Stored(view) => add_of_view(view, result, &mut names),
-            ReadableView::Joined(view) => add_of_joined_view(plan, view, result, &mut names),
-        }
-    }
-    names
-}
-
-fn add_of_view<'p>(view: &'p ViewPlan, result: usize, names: &mut BTreeSet<&'p str>) {
-    for input in view.formula_inputs(result) {
-        if let FormulaInput::Request(index) = input {
-            names.insert(&view.request[index].name);
-        }
+pub fn needed_values(plan: &Plan, ServiceResult { view, result }: ServiceResult) -> Vec<&RequestValue> {
+    match plan.reads().readable(view) {
+        view if view.request().is_empty() => Vec::new(),
+        ReadableView::Stored(stored) => of_stored_view(stored, result).collect(),
+        ReadableView::Joined(joined) => of_joined_view(plan, joined, result),
     }
 }
 
-fn add_of_joined_view<'p>(plan: &'p Plan, view: &'p JoinedViewPlan, result: usize, names: &mut BTreeSet<&'p str>) {
-    let mut open = vec![view.inputs.len() + result];
-    let mut seen = BTreeSet::new();
-    while let Some(number) = open.pop() {
-        if !seen.insert(number) {
-            continue;
-        }
-        let formulas = match (view.formula_input(number), view.inputs.get(number)) {
-            (FormulaInput::Request(index), _) => {
-                names.insert(&view.request[index].name);
+fn of_stored_view(view: &ViewPlan, result: usize) -> impl Iterator<Item = &RequestValue> {
+    view.formula_inputs(result).into_iter().filter_map(|input| match input {
+        FormulaInput::Request(at) => Some(&view.request[at]),
+        FormulaInput::Result(_) => None,
+    })
+}
+
+/// Follows the formulas of a joined view, the keys of its joins, and the results that its joins read.
+fn of_joined_view<'p>(plan: &'p Plan, view: &'p JoinedViewPlan, result: usize) -> Vec<&'p RequestValue> {
+    let mut needed = Vec::new();
+    let mut visited = BTreeSet::new();
+    let mut formulas = vec![&view.derived[result].formula];
+    while let Some(formula) = formulas.pop() {
+        for (number, _) in formula.inputs() {
+            if !visited.insert(number) {
                 continue;
             }
-            // The result of a join depends on the join's key.
-            (FormulaInput::Result(_), Some(input)) => {
-                let join = &view.joins[input.join];
-                add_of_view(&plan.views[join.view], input.result, names);
-                join.key.as_deref().unwrap_or_default()
+            match (view.inputs.get(number), view.formula_input(number)) {
+                (Some(input), _) => {
+                    let join = &view.joins[input.join];
+                    needed.extend(of_stored_view(&plan.views[join.view], input.result));
+                    formulas.extend(join.key.iter().flatten().map(|part| &part.formula));
+                }
+                (None, FormulaInput::Result(_)) => formulas.push(&view.derived[number - view.inputs.len()].formula),
+                (None, FormulaInput::Request(at)) => needed.push(&view.request[at]),
             }
-            (FormulaInput::Result(_), None) => std::slice::from_ref(&view.derived[number - view.inputs.len()]),
-        };
-        open.extend(formulas.iter().flat_map(|derived| derived.formula.inputs()).map(|(input, _)| input));
+        }
     }
+    needed
 }

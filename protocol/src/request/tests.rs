@@ -185,7 +185,11 @@ joined_views:
     derived: { plain: own.n, tipped: plain + request.tip, keyed: theirs.twice }
 ";
     let plan = compile(&format!("{DEFINITIONS}{more}"), "p", None, ControlIndex(0)).unwrap();
-    let needed = |entry| Vec::from_iter(needed_names(&plan, plan.reads().results_of_entry(entry).unwrap()));
+    let needed = |entry| {
+        let results = plan.reads().results_of_entry(entry).unwrap().into_iter();
+        let names = results.flat_map(|result| needed_values(&plan, result)).map(|value| value.name.as_str());
+        Vec::from_iter(names.collect::<BTreeSet<_>>())
+    };
     assert!(needed("one").is_empty() && needed("both:plain").is_empty());
     assert_eq!((needed("both:tipped"), needed("both:keyed")), (vec!["tip"], vec!["amount", "other"]));
 }

@@ -4,6 +4,7 @@
 //! The *first round* of a read uses the keys of the request. A second round reads the joins whose keys are computed. A
 //! *result* is one output column of a view.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_access::CallerIdentity;
@@ -41,7 +42,7 @@ pub(super) struct ResolvedRead {
     /// The columns in the order of the reply.
     pub(super) columns: Vec<ReplyColumn>,
     /// The names of the request values that the columns are computed from.
-    needed_request_values: Vec<String>,
+    needed_request_values: BTreeSet<String>,
     /// The size of the answers for one entity.
     answers: ReplySize,
     /// The size of the vectors of one entity.
@@ -111,8 +112,9 @@ impl ResolvedRead {
             joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
         let type_of = |column: &ReplyColumn| plan.reads().readable(column.view).result_type(column.result);
         let results = columns.iter().map(|&ReplyColumn { view, result, .. }| ServiceResult { view, result });
+        let needed = results.flat_map(|result| request::needed_values(plan, result));
         Self {
-            needed_request_values: request::needed_names(plan, results).into_iter().map(str::to_owned).collect(),
+            needed_request_values: needed.map(|value| value.name.clone()).collect(),
             answers: answer_size(plan, selections().chain(second_round)),
             vector_bytes: columns.iter().map(|column| type_of(column).vector_bytes()).sum(),
             variable_bytes_max: columns.iter().map(|column| variable_bytes_max(plan, column.view, column.result)).sum(),

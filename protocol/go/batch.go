@@ -35,7 +35,7 @@ func (b *Batch) Value(row int, name string) Value {
 		return Value{err: errorf(ErrInvalidRequest, "there is no row %d in a batch of %d", row, b.rows)}
 	}
 	c := &b.columns[index]
-	value := Value{feature: *c.feature, status: c.status(row), flags: c.flags(row) &^ flagNull}
+	value := Value{feature: *c.feature, status: c.status(row), flags: c.publicFlags(row)}
 	if !c.isNull(row) {
 		value.datum = c.datum(row)
 	}
@@ -49,6 +49,22 @@ func (b *Batch) Require() error {
 			c := &b.columns[i]
 			if status := c.status(row); status != StatusPresent && status != StatusDefaulted {
 				return errorf(ErrMissingValue, "row %d, feature %s: the status is %s", row, c.feature.Name, status)
+			}
+		}
+	}
+	return nil
+}
+
+// RequireExact is like [Batch.Require], but also returns [ErrMissingValue] if a value has a flag.
+func (b *Batch) RequireExact() error {
+	if err := b.Require(); err != nil {
+		return err
+	}
+	for row := range b.rows {
+		for i := range b.columns {
+			c := &b.columns[i]
+			if flags := c.publicFlags(row); flags != 0 {
+				return errorf(ErrMissingValue, "row %d, feature %s: it is flagged as %s", row, c.feature.Name, flags)
 			}
 		}
 	}
@@ -84,3 +100,8 @@ func (b *Batch) Staleness() time.Duration {
 
 // Deprecations returns a sentence for each deprecated object that the read uses.
 func (b *Batch) Deprecations() []string { return slices.Clone(b.reply.GetDeprecations()) }
+
+// MissingRequestValues returns the request values that the features need and that nothing supplies. They are null.
+func (b *Batch) MissingRequestValues() []string {
+	return slices.Clone(b.reply.GetMissingRequestValues())
+}

@@ -85,3 +85,20 @@ func TestTokenAndStalenessCoverAllViews(t *testing.T) {
 	wantEqual(t, batch.Staleness(), 3*time.Microsecond)
 	wantEqual(t, batchOf(`views {staleness_micros: 0x7fffffffffffffff}`).Staleness(), math.MaxInt64)
 }
+
+func TestFlagMatrixHasTheShapeOfTheMatrix(t *testing.T) {
+	batch := must(NewBatch(replyOf(`
+		features {view: "v" feature: "f" ints {values: [1, 2]} statuses: PRESENT flags: [0, 2]}
+		features {view: "v" feature: "e" type {kind: FLOAT shape: LIST dimension: 2} statuses: NOT_FOUND flags: [12, 8]}`,
+	), 2))
+	wantEqual(t, batch.FlagMatrix(), []byte{0, 4, 4, 2, 0, 0})
+	wantEqual(t, len(must(batch.Matrix64(nil))), 6)
+}
+
+func TestRequireExactAlsoRefusesFlags(t *testing.T) {
+	flagged := batchOf(`features {view: "v" feature: "f" ints {values: 1} statuses: PRESENT flags: 4}`)
+	wantError(t, flagged.Require(), nil)
+	wantError(t, flagged.RequireExact(), ErrMissingValue)
+	wantError(t, batchOf(`features {feature: "f" statuses: NOT_FOUND flags: 8}`).RequireExact(), ErrMissingValue)
+	wantError(t, batchOf(packedOne).RequireExact(), nil)
+}

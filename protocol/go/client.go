@@ -21,14 +21,14 @@ type Store interface {
 
 // Client calls the nodes of one cluster. It is safe for concurrent use.
 type Client struct {
-	config             Config
-	nodes              *nodePool
-	budget             retryBudget
-	hedgeDelay         time.Duration
-	layouts            layoutCache
-	loggedDeprecations sync.Map
-	discovery          sync.WaitGroup
-	stopDiscovery      context.CancelFunc
+	config        Config
+	nodes         *nodePool
+	budget        retryBudget
+	hedgeDelay    time.Duration
+	layouts       layoutCache
+	notices       noticeLog
+	discovery     sync.WaitGroup
+	stopDiscovery context.CancelFunc
 }
 
 var _ Store = (*Client)(nil)
@@ -46,6 +46,7 @@ func New(config Config) (*Client, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Client{config: config, nodes: nodes, hedgeDelay: hedgeDelay, stopDiscovery: cancel}
+	c.notices.logger = config.Logger
 	if !config.DisableDiscovery {
 		c.discovery.Go(func() { c.discover(ctx) })
 	}
@@ -83,12 +84,4 @@ func (c *Client) withHeaders(ctx context.Context) (context.Context, *Error) {
 		headers.Set("traceparent", parent)
 	}
 	return metadata.NewOutgoingContext(ctx, headers), nil
-}
-
-func (c *Client) logDeprecations(ctx context.Context, notices []string) {
-	for _, notice := range notices {
-		if _, logged := c.loggedDeprecations.LoadOrStore(notice, nil); !logged {
-			c.config.Logger.WarnContext(ctx, "featuregrid: a call uses a deprecated object", "notice", notice)
-		}
-	}
 }

@@ -37,6 +37,9 @@ func (c *column) flags(row int) Flags {
 	return Flags(itemFor(c.states, row) >> 4)
 }
 
+// publicFlags returns the flags without the bit that marks a null.
+func (c *column) publicFlags(row int) Flags { return c.flags(row) &^ flagNull }
+
 func (c *column) isNull(row int) bool { return c.flags(row).Has(flagNull) }
 
 func (c *column) scaledInt(row int) scaledInt {

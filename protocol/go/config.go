@@ -31,7 +31,8 @@ type Config struct {
 
 	// Traceparent returns the W3C header of the span in the context of a call, or "" if there is none.
 	Traceparent func(context.Context) string
-	// Logger receives one warning for each deprecated object that calls use. Default: [slog.Default].
+	// Logger receives one warning for each deprecated object that calls use, each request value that nothing supplies,
+	// and each view that a push omits. Default: [slog.Default].
 	Logger *slog.Logger
 }
 

@@ -43,7 +43,8 @@ const (
 	ErrRateLimited ErrorKind = "rate_limited"
 	// ErrUnsupportedNode means that a node lacks the call, or sent a reply that this client cannot read.
 	ErrUnsupportedNode ErrorKind = "unsupported_node"
-	// ErrMissingValue means that an accessor of [Value] found a null, or that [Batch.Require] failed.
+	// ErrMissingValue means that an accessor of [Value] found a null, or that [Batch.Require] or
+	// [Batch.RequireExact] failed.
 	ErrMissingValue ErrorKind = "missing_value"
 	// ErrInternal means a bug, or an error of unknown cause.
 	ErrInternal ErrorKind = "internal"

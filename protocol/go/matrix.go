@@ -31,6 +31,21 @@ func (b *Batch) MatrixColumns() []string {
 	return names
 }
 
+// FlagMatrix returns the [Flags] of all values, with one byte for each cell of the matrix, in the same order.
+// All columns of a vector have the flags of their feature.
+func (b *Batch) FlagMatrix() []byte {
+	matrix := make([]byte, 0, b.rows*len(b.columns))
+	for row := range b.rows {
+		for i := range b.columns {
+			c := &b.columns[i]
+			for range c.feature.Type.width() {
+				matrix = append(matrix, byte(c.publicFlags(row)))
+			}
+		}
+	}
+	return matrix
+}
+
 func fillMatrix[F float32 | float64](b *Batch, buffer []F, bits int) ([]F, error) {
 	stride := 0
 	for _, f := range b.layout.features {

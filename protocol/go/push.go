@@ -3,7 +3,6 @@ package featuregrid
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	pb "featuregrid.local/featuregrid/featuregridpb"
@@ -23,7 +22,11 @@ type PushRequest struct {
 	// Views selects the features of the result. Set at most one of Views and Service.
 	Views   []string
 	Service string
-	// Request has the request values for those features, as in [ReadRequest].
+	// AllFeatures also returns the views that do not accept the event, as push_returns: all on the source does. Their
+	// keys are the event's fields. A node of 0.3.0 ignores it, which results in [ErrUnsupportedNode] after the append.
+	AllFeatures bool
+	// Request has the request values for those features, as in [ReadRequest]. A value that is not sent is the join key
+	// of its name, or else the event's declared field of that name, or else null.
 	Request map[string]any
 	// Delete appends a tombstone for Key to a table, in place of a payload.
 	Delete bool
@@ -51,6 +54,8 @@ type PushResult struct {
 	Warning string
 	// Deprecations has a sentence if the source is deprecated.
 	Deprecations []string
+	// OmittedViews has the requested views that Before and After lack, because they do not accept the event.
+	OmittedViews []string
 }
 
 // Push appends an event, and waits until it is visible, unless the source is a table. It tries another node only if
@@ -71,8 +76,7 @@ func (c *Client) Push(ctx context.Context, request PushRequest) (*PushResult, er
 		failure.Message += " (outcome of the push: " + failure.Outcome.String() + ")"
 		return nil, failure
 	}
-	notices := slices.Concat(result.Deprecations, result.Before.Deprecations(), result.After.Deprecations())
-	c.logDeprecations(ctx, notices)
+	c.notices.logPush(ctx, request.Source, result)
 	return result, nil
 }
 
@@ -109,6 +113,11 @@ func (c *Client) pushToFirst(ctx context.Context, untried []string, message *pb.
 	if err := c.nodes.invoke(ctx, address, pb.FeatureGrid_Push_FullMethodName, message, reply); err != nil {
 		return nil, err
 	}
+	if message.AllFeatures && !reply.AllFeatures {
+		err := errorf(ErrUnsupportedNode, "%s runs a release that ignores AllFeatures; upgrade the cluster", address)
+		err.Outcome = OutcomeAppended
+		return nil, err
+	}
 	return decodePush(address, reply)
 }
 
@@ -128,6 +137,7 @@ func decodePush(address string, reply *pb.PushResponse) (*PushResult, *Error) {
 		Late:         reply.Late,
 		Warning:      reply.Warning,
 		Deprecations: reply.Deprecations,
+		OmittedViews: reply.OmittedViews,
 	}
 	if result.Pending {
 		if result.Warning != "" {
@@ -154,6 +164,8 @@ func (r PushRequest) message() (*pb.PushRequest, error) {
 		Service: r.Service,
 		Request: columns.Request,
 		Delete:  r.Delete,
+		// Without features, there is nothing for the node to confirm.
+		AllFeatures: r.AllFeatures && (len(r.Views) > 0 || r.Service != ""),
 	}
 	for _, header := range r.Headers {
 		message.Headers = append(message.Headers, &pb.Header{Name: header.Name, Value: header.Value})

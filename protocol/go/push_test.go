@@ -112,3 +112,13 @@ func TestReplyWithoutTokenIsPending(t *testing.T) {
 		wantEqual(t, result.Warning != "", pending)
 	}
 }
+
+func TestAllFeaturesMustBeConfirmedIfFeaturesAreRequested(t *testing.T) {
+	confirmed := must(proto.Marshal(&pb.PushResponse{AllFeatures: true}))
+	c := startCluster(t, scripted.Replay(nil, confirmed, nil), healthy)
+	must(c.Push(t.Context(), PushRequest{AllFeatures: true}))
+	request := PushRequest{Service: "s", AllFeatures: true}
+	must(c.Push(t.Context(), request))
+	wantOutcome(t, errorOf(c.Push(t.Context(), request)), ErrUnsupportedNode, OutcomeAppended)
+	c.wantCalls(t, 3, 0)
+}

@@ -22,6 +22,7 @@ type ReadRequest struct {
 	// Request has the request values that hold for all rows. A value is a number, a [Decimal], a string, a bool, a
 	// [time.Time], a pointer to one of them, or nil or NaN for null. A list or a vector is a slice of such values, and
 	// a nil slice is an empty list. Records are sent as one list for each field, such as cart_item and cart_price.
+	// A request value that is not sent is the join key of its name, or else null.
 	Request map[string]any
 	// RequestByRow has the other request values, each as a slice with a value for each row.
 	RequestByRow map[string]any
@@ -55,7 +56,7 @@ func (c *Client) Read(ctx context.Context, request ReadRequest) (*Batch, error) 
 	if result.batch.layout != known {
 		c.layouts.put(selection, result.batch.layout)
 	}
-	c.logDeprecations(ctx, result.batch.Deprecations())
+	c.notices.logBatch(ctx, result.batch)
 	return result.batch, nil
 }
 

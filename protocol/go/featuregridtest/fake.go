@@ -97,6 +97,7 @@ func (f *Fake) Read(ctx context.Context, request featuregrid.ReadRequest) (*feat
 }
 
 // Push records the request. The values of Before and After are NOT_FOUND, unless [Fake.AnswerNextPush] has set them.
+// The fake has no definitions, so it returns all requested views, as a node does with AllFeatures.
 func (f *Fake) Push(ctx context.Context, request featuregrid.PushRequest) (*featuregrid.PushResult, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -22,7 +22,7 @@ func Batch(batch *featuregrid.Batch) Object {
 		}
 		features = append(features, Object{"name": feature.Name, "cells": cells})
 	}
-	return Object{"entities": batch.Len(), "deprecations": list(batch.Deprecations()), "features": features}
+	return Object{"entities": batch.Len(), "deprecations": List(batch.Deprecations()), "features": features}
 }
 
 // Push renders the result of a push.
@@ -33,7 +33,7 @@ func Push(result *featuregrid.PushResult) Object {
 		"token":        result.Token.Merge(nil),
 		"late":         result.Late,
 		"warning":      result.Warning,
-		"deprecations": list(result.Deprecations),
+		"deprecations": List(result.Deprecations),
 	}
 }
 
@@ -48,7 +48,7 @@ func Error(err error) Object {
 
 func cell(v featuregrid.Value) Object {
 	flags := strings.FieldsFunc(v.Flags().String(), func(r rune) bool { return r == '|' })
-	rendered := Object{"status": v.Status().String(), "flags": list(flags), "value": value(v)}
+	rendered := Object{"status": v.Status().String(), "flags": List(flags), "value": value(v)}
 	if double, err := v.Float64(); err == nil {
 		rendered["double"] = double
 	}
@@ -99,8 +99,8 @@ func scalar(v featuregrid.Value) any {
 	return must(v.Decimal())
 }
 
-// list makes nil an empty list in JSON.
-func list(texts []string) []string { return append([]string{}, texts...) }
+// List makes nil an empty list in JSON.
+func List(texts []string) []string { return append([]string{}, texts...) }
 
 func must[T any](value T, err error) T {
 	if err != nil {

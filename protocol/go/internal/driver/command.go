@@ -28,6 +28,10 @@ type command struct {
 
 	Source, Payload string
 	Views           []string
+	AllFeatures     bool `json:"all_features"`
+
+	Values   []cannedValue
+	Services map[string][]string
 }
 
 type traceparentKey struct{}
@@ -45,6 +49,21 @@ func (c command) readRequest() featuregrid.ReadRequest {
 	}
 	if c.AsOfMicros != nil {
 		request.AsOf = time.UnixMicro(*c.AsOfMicros)
+	}
+	return request
+}
+
+func (c command) pushRequest() featuregrid.PushRequest {
+	request := featuregrid.PushRequest{
+		Source:      c.Source,
+		Payload:     []byte(c.Payload),
+		Views:       c.Views,
+		Service:     c.Service,
+		AllFeatures: c.AllFeatures,
+		Request:     map[string]any{},
+	}
+	for name, values := range c.Request {
+		request.Request[name] = plainValues(values)[0]
 	}
 	return request
 }

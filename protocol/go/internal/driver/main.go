@@ -14,6 +14,7 @@ import (
 
 type driver struct {
 	client    *featuregrid.Client
+	store     featuregrid.Store // The client or a fake.
 	addresses []string
 	load      *load
 }
@@ -45,6 +46,9 @@ func (d *driver) run(c command) (cases.Object, error) {
 	switch c.Do {
 	case "connect":
 		return cases.Object{}, d.connect(c)
+	case "fake":
+		d.store = newFake(c)
+		return cases.Object{}, nil
 	case "read":
 		return d.read(c)
 	case "push":
@@ -84,26 +88,37 @@ func (d *driver) connect(c command) (err error) {
 	}
 	d.addresses = c.Addresses
 	d.client, err = featuregrid.New(config)
+	d.store = d.client
 	return err
 }
 
 func (d *driver) read(c command) (cases.Object, error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	batch, err := d.client.Read(ctx, c.readRequest())
+	batch, err := d.store.Read(ctx, c.readRequest())
 	if err != nil {
 		return nil, err
 	}
-	return cases.Batch(batch), nil
+	var flags []int
+	for _, bits := range batch.FlagMatrix() {
+		flags = append(flags, int(bits))
+	}
+	answer := cases.Batch(batch)
+	answer["flag_matrix"] = flags
+	answer["is_exact"] = batch.RequireExact() == nil
+	answer["missing_request_values"] = cases.List(batch.MissingRequestValues())
+	return answer, nil
 }
 
 func (d *driver) push(c command) (cases.Object, error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	request := featuregrid.PushRequest{Source: c.Source, Payload: []byte(c.Payload), Views: c.Views}
-	result, err := d.client.Push(ctx, request)
+	result, err := d.store.Push(ctx, c.pushRequest())
 	if err != nil {
 		return nil, err
 	}
-	return cases.Push(result), nil
+	answer := cases.Push(result)
+	answer["omitted_views"] = cases.List(result.OmittedViews)
+	answer["missing_request_values"] = cases.List(result.After.MissingRequestValues())
+	return answer, nil
 }

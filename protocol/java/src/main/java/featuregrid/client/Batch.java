@@ -2,6 +2,7 @@ package featuregrid.client;
 
 import featuregrid.client.FeatureGridException.MissingValue;
 import featuregrid.v1.Featuregrid.GetFeaturesResponse;
+import java.io.ByteArrayOutputStream;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Iterator;
@@ -16,12 +17,14 @@ public final class Batch implements Iterable<Row> {
     private final Layout layout;
     private final List<Column> columns;
     private final GetFeaturesResponse reply;
+    private final List<String> omittedViews;
 
-    Batch(int size, Layout layout, List<Column> columns, GetFeaturesResponse reply) {
+    Batch(int size, Layout layout, List<Column> columns, GetFeaturesResponse reply, List<String> omittedViews) {
         this.size = size;
         this.layout = layout;
         this.columns = columns;
         this.reply = reply;
+        this.omittedViews = omittedViews;
     }
 
     /** The number of rows. */
@@ -59,9 +62,40 @@ public final class Batch implements Iterable<Row> {
         return this;
     }
 
+    /** Like {@link #require}, but also throws {@link MissingValue} if a value has a flag. */
+    public Batch requireExact() {
+        require();
+        for (Column column : columns) {
+            for (int row = 0; row < size; row++) {
+                if (column.flagBits(row) != 0) {
+                    var flags = column.value(row).flags();
+                    throw new MissingValue("row " + row + ": " + column.feature() + " has the flags " + flags);
+                }
+            }
+        }
+        return this;
+    }
+
     /** The values as numbers. Texts, timestamps, lists and counts throw {@link FeatureGridException.InvalidRequest}. */
     public Matrix matrix() {
         return new Matrix(size, columns);
+    }
+
+    /**
+     * The {@link FeatureValue#flagBits} of all values, with one byte for each cell of {@link #matrix}, in the same
+     * order. All columns of a vector have the flags of their feature.
+     */
+    public byte[] flagMatrix() {
+        var matrix = new ByteArrayOutputStream(size * columns.size());
+        for (int row = 0; row < size; row++) {
+            for (Column column : columns) {
+                int width = Math.max(1, column.feature().type().dimension());
+                for (int item = 0; item < width; item++) {
+                    matrix.write(column.flagBits(row));
+                }
+            }
+        }
+        return matrix.toByteArray();
     }
 
     /** A read with this token as {@code atLeast} sees state that is not older. */
@@ -88,6 +122,15 @@ public final class Batch implements Iterable<Row> {
     /** A sentence for each deprecated object that the read uses. */
     public List<String> deprecations() {
         return reply.getDeprecationsList();
+    }
+
+    /** The request values that the features need and that nothing supplies. They are null. */
+    public List<String> missingRequestValues() {
+        return reply.getMissingRequestValuesList();
+    }
+
+    List<String> omittedViews() {
+        return omittedViews;
     }
 
     Column column(String name) {

@@ -10,9 +10,14 @@ record Column(Feature feature, IntUnaryOperator statuses, IntUnaryOperator flags
         return (flags.applyAsInt(row) & NO_VALUE) != 0;
     }
 
+    /** The flags without the bit that marks a null. */
+    int flagBits(int row) {
+        return flags.applyAsInt(row) & ~NO_VALUE;
+    }
+
     FeatureValue value(int row) {
         Object content = isNull(row) ? null : cells.get(row);
-        return new FeatureValue(feature, statuses.applyAsInt(row), flags.applyAsInt(row) & ~NO_VALUE, content);
+        return new FeatureValue(feature, statuses.applyAsInt(row), flagBits(row), content);
     }
 
     /** Refuses a row that has no value although its flags announce one. Only decoded cells can have such gaps. */

@@ -14,7 +14,10 @@ import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
-/** A store for unit tests. It returns the values that were set, and records pushes. It computes nothing. */
+/**
+ * A store for unit tests. It returns the values that were set, and records pushes. It computes nothing. It has no
+ * definitions, so a push returns all requested views, as a node does with {@link PushRequest.Builder#allFeatures}.
+ */
 public final class FakeFeatureStore implements FeatureStore {
     private static final int ROWS_MAX = 4096;
 
@@ -136,7 +139,7 @@ public final class FakeFeatureStore implements FeatureStore {
                 .map(read)
                 .toList();
         Layout layout = new Layout(0, columns.stream().map(Column::feature).toList());
-        return new Batch(rows, layout, columns, GetFeaturesResponse.getDefaultInstance());
+        return new Batch(rows, layout, columns, GetFeaturesResponse.getDefaultInstance(), List.of());
     }
 
     private List<FakeFeature> named(String name) {

@@ -57,13 +57,13 @@ public final class FeatureGridClient implements FeatureStore, AutoCloseable {
 
     @Override
     public PushResult push(PushRequest request) {
-        return decoder.push(
-                start(Rpc.PUSH, request.message(), request.settings()).await());
+        ClusterCall call = start(Rpc.PUSH, request.message(), request.settings());
+        return decoder.push(call.await(), request);
     }
 
     @Override
     public CompletableFuture<PushResult> pushAsync(PushRequest request) {
-        return future(start(Rpc.PUSH, request.message(), request.settings()), decoder::push);
+        return future(start(Rpc.PUSH, request.message(), request.settings()), reply -> decoder.push(reply, request));
     }
 
     /** Fails the calls that are running, and releases all connections and threads. */

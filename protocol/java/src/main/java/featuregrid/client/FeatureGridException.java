@@ -136,7 +136,7 @@ public abstract class FeatureGridException extends RuntimeException {
         }
     }
 
-    /** {@link Batch#require} found a status other than PRESENT and DEFAULTED. */
+    /** {@link Batch#require} found a status other than PRESENT and DEFAULTED, or {@link Batch#requireExact} a flag. */
     public static final class MissingValue extends FeatureGridException {
         public MissingValue(String message) {
             super(message);

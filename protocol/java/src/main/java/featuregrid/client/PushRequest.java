@@ -133,7 +133,20 @@ public final class PushRequest {
             return this;
         }
 
-        /** See {@link ReadRequest.Builder#requestValue}. */
+        /**
+         * Also returns the views that do not accept the event, as {@code push_returns: all} on the source does. Their
+         * keys are the event's fields. A node of 0.3.0 ignores this option, which results in {@link
+         * FeatureGridException.UnsupportedNode} after the append.
+         */
+        public Builder allFeatures() {
+            message.setAllFeatures(true);
+            return this;
+        }
+
+        /**
+         * See {@link ReadRequest.Builder#requestValue}. A value that is not sent is the join key of its name, or else
+         * the event's declared field of that name, or else null.
+         */
         public Builder requestValue(String name, Object value) {
             values.put(name, value);
             return this;
@@ -158,6 +171,10 @@ public final class PushRequest {
                         .initOutcome(PushOutcome.NOT_APPENDED);
             }
             var whole = message.clone();
+            if (whole.getViewsCount() == 0 && whole.getService().isEmpty()) {
+                // Without features, there is nothing for the node to confirm.
+                whole.clearAllFeatures();
+            }
             try {
                 values.forEach((name, value) -> whole.addRequest(InputColumns.shared(name, value, 1)));
             } catch (InvalidRequest error) {

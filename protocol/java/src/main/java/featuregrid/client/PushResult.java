@@ -23,4 +23,16 @@ public record PushResult(
         boolean pending,
         boolean late,
         Optional<String> warning,
-        List<String> deprecations) {}
+        List<String> deprecations) {
+
+    /** The requested views that {@code before} and {@code after} lack, because they do not accept the event. */
+    public List<String> omittedViews() {
+        // A further component would break the callers of the constructor, and record patterns.
+        return after.batch().omittedViews();
+    }
+
+    /** See {@link Batch#missingRequestValues}. */
+    public List<String> missingRequestValues() {
+        return after.batch().missingRequestValues();
+    }
+}

@@ -10,18 +10,17 @@ import featuregrid.v1.Featuregrid.PushResponse;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
-/** Turns replies into results. It remembers their layouts, and the deprecations that it has logged. */
+/** Turns replies into results. It remembers their layouts, and the notices that it has logged. */
 final class ReplyDecoder {
     // A program has few selections, unless it generates them. A forgotten layout costs one larger reply.
     static final int LAYOUTS_MAX = 256;
 
     private final Map<Selection, Layout> layouts = new ConcurrentHashMap<>();
-    private final Set<String> logged = ConcurrentHashMap.newKeySet();
+    private final NoticeLog notices = new NoticeLog();
 
     Layout knownLayout(Selection selection) {
         return layouts.getOrDefault(selection, Layout.NONE);
@@ -30,23 +29,23 @@ final class ReplyDecoder {
     /** {@code known} is the layout that the request has named. The cache may have another one by now. */
     Batch read(byte[] bytes, ReadRequest request, Layout known) {
         GetFeaturesResponse reply = parse(GetFeaturesResponse.parser(), bytes);
-        Batch batch = reply.hasPacked() ? packed(reply, request, known) : unpacked(reply, request.rows());
+        Batch batch = reply.hasPacked() ? packed(reply, request, known) : unpacked(reply, request.rows(), List.of());
         if (batch.features().isEmpty()) {
             throw UnsupportedNode.replyHas("no features");
         }
-        log(batch.deprecations());
+        notices.log(batch);
         return batch;
     }
 
-    PushResult push(byte[] bytes) {
+    PushResult push(byte[] bytes, PushRequest request) {
         try {
             PushResponse reply = parse(PushResponse.parser(), bytes);
-            log(reply.getDeprecationsList());
-            log(reply.getBefore().getDeprecationsList());
-            log(reply.getAfter().getDeprecationsList());
-            return new PushResult(
-                    unpacked(reply.getBefore(), 1).row(0),
-                    unpacked(reply.getAfter(), 1).row(0),
+            if (request.message().getAllFeatures() && !reply.getAllFeatures()) {
+                throw new UnsupportedNode("the node runs a release that ignores allFeatures(); upgrade the cluster");
+            }
+            PushResult result = new PushResult(
+                    unpacked(reply.getBefore(), 1, reply.getOmittedViewsList()).row(0),
+                    unpacked(reply.getAfter(), 1, reply.getOmittedViewsList()).row(0),
                     new Token(reply.getToken().getOffsetsMap()),
                     reply.getPartition(),
                     reply.getOffset(),
@@ -54,6 +53,8 @@ final class ReplyDecoder {
                     reply.getLate(),
                     warning(reply),
                     reply.getDeprecationsList());
+            notices.log(request.source(), result);
+            return result;
         } catch (UnsupportedNode error) {
             throw error.initOutcome(PushOutcome.APPENDED);
         }
@@ -85,26 +86,18 @@ final class ReplyDecoder {
             }
             layouts.put(request.selection(), layout);
         }
-        return new Batch(request.rows(), layout, columns, reply);
+        return new Batch(request.rows(), layout, columns, reply, List.of());
     }
 
-    private static Batch unpacked(GetFeaturesResponse reply, int rows) {
+    private static Batch unpacked(GetFeaturesResponse reply, int rows, List<String> omittedViews) {
         Layout layout = layoutOf(0, reply.getFeaturesList());
         List<Column> columns = IntStream.range(0, reply.getFeaturesCount())
                 .mapToObj(at -> new UnpackedColumn(layout.features().get(at), rows).read(reply.getFeatures(at)))
                 .toList();
-        return new Batch(rows, layout, columns, reply);
+        return new Batch(rows, layout, columns, reply, omittedViews);
     }
 
     private static Layout layoutOf(long id, List<FeatureColumn> columns) {
         return new Layout(id, columns.stream().map(WireTypes::feature).toList());
-    }
-
-    private void log(List<String> deprecations) {
-        for (String deprecation : deprecations) {
-            if (logged.add(deprecation)) {
-                FeatureGridClient.LOG.log(System.Logger.Level.WARNING, deprecation);
-            }
-        }
     }
 }

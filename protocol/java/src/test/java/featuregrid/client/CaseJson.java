@@ -46,6 +46,11 @@ final class CaseJson {
         String payload = optional(json, "payload").map(JsonElement::getAsString).orElse("{}");
         var push = PushRequest.event(json.get("source").getAsString(), payload);
         optional(json, "views").ifPresent(it -> push.views(texts(it).toArray(String[]::new)));
+        optional(json, "service").ifPresent(it -> push.service(it.getAsString()));
+        optional(json, "all_features").filter(JsonElement::getAsBoolean).ifPresent(it -> push.allFeatures());
+        members(json, "request")
+                .forEach((name, values) ->
+                        push.requestValue(name, list(values, CaseJson::input).get(0)));
         return push.timeout(timeout(json)).build();
     }
 
@@ -139,7 +144,7 @@ final class CaseJson {
         };
     }
 
-    private static Object input(JsonElement tagged) {
+    static Object input(JsonElement tagged) {
         var member = tagged.getAsJsonObject().entrySet().iterator().next();
         JsonElement value = member.getValue();
         return switch (member.getKey()) {

@@ -7,6 +7,7 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 import java.util.function.Function;
@@ -14,6 +15,7 @@ import java.util.function.Function;
 /** Lets tests/scenarios/clients use the client. It answers each line of JSON with another. */
 public final class Driver {
     private FeatureGridClient client;
+    private FeatureStore store;
     private ReadLoad load;
 
     private Driver() {}
@@ -32,8 +34,12 @@ public final class Driver {
         try {
             return switch (command.get("do").getAsString()) {
                 case "connect" -> connect(command);
-                case "read" -> CaseJson.of(client.read(CaseJson.read(command)));
-                case "push" -> CaseJson.of(client.push(CaseJson.push(command)));
+                case "fake" -> {
+                    store = CannedStore.of(command);
+                    yield Map.of();
+                }
+                case "read" -> read(command);
+                case "push" -> push(command);
                 case "start" -> {
                     load = new ReadLoad(
                             client,
@@ -51,6 +57,32 @@ public final class Driver {
         }
     }
 
+    private Object read(JsonObject command) {
+        Batch batch = store.read(CaseJson.read(command));
+        Map<String, Object> answer = new HashMap<>(CaseJson.of(batch));
+        answer.put("flag_matrix", batch.flagMatrix());
+        answer.put("is_exact", isExact(batch));
+        answer.put("missing_request_values", batch.missingRequestValues());
+        return answer;
+    }
+
+    private Object push(JsonObject command) {
+        PushResult result = store.push(CaseJson.push(command));
+        Map<String, Object> answer = new HashMap<>(CaseJson.of(result));
+        answer.put("omitted_views", result.omittedViews());
+        answer.put("missing_request_values", result.missingRequestValues());
+        return answer;
+    }
+
+    private static boolean isExact(Batch batch) {
+        try {
+            batch.requireExact();
+            return true;
+        } catch (FeatureGridException.MissingValue error) {
+            return false;
+        }
+    }
+
     private Object connect(JsonObject command) {
         if (client != null) {
             client.close();
@@ -65,6 +97,7 @@ public final class Driver {
         CaseJson.optional(command, "token").ifPresent(it -> builder.token(it.getAsString()));
         CaseJson.optional(command, "discover").ifPresent(it -> builder.discover(it.getAsBoolean()));
         client = builder.build();
+        store = client;
         return Map.of();
     }
 }

@@ -58,6 +58,23 @@ class FakeFeatureStoreTest {
     }
 
     @Test
+    void requireExactAlsoRefusesFlags() {
+        assertTrue(assertThrows(MissingValue.class, store.read(READ)::requireExact)
+                .getMessage()
+                .contains("ROUNDED"));
+        assertThrows(MissingValue.class, store.read(ReadRequest.features("all").build())::requireExact);
+        store.read(ReadRequest.features("v:new").key("k", "a").build()).requireExact();
+    }
+
+    @Test
+    void flagMatrixHasTheShapeOfTheMatrix() {
+        store.set("v:taste", "a", new float[] {2, 3}, ValueStatus.PRESENT, ValueFlag.PARTIAL_COVERAGE);
+        Batch batch = store.read(
+                ReadRequest.features("v").keys("k", List.of("b", "a")).build());
+        assertArrayEquals(new byte[] {0, 0, 0, 0, 1, 4, 4, 0}, batch.flagMatrix());
+    }
+
+    @Test
     void matrixIsRowMajorWithNanForNull() {
         Matrix matrix = store.read(
                         ReadRequest.features("v").keys("k", List.of("b", "a")).build())

@@ -113,6 +113,20 @@ class PushTest {
     }
 
     @Test
+    void allFeaturesMustBeConfirmedIfFeaturesAreRequested() {
+        var push = PushRequest.event("s", "{}").allFeatures();
+        client.push(push.build());
+        assertFails(
+                UnsupportedNode.class,
+                PushOutcome.APPENDED,
+                () -> client.push(push.service("x").build()));
+        first.script = ScriptedNode.replying(
+                Featuregrid.PushResponse.newBuilder().setAllFeatures(true).build());
+        assertEquals(List.of(), client.push(push.build()).omittedViews());
+        assertEquals(List.of(), second.calls);
+    }
+
+    @Test
     void interruptAfterSendingIsUnknown() {
         Thread caller = Thread.currentThread();
         first.script = call -> caller.interrupt();

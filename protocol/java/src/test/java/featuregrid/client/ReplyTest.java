@@ -3,6 +3,7 @@ package featuregrid.client;
 import static featuregrid.client.ScriptedNode.READ;
 import static featuregrid.client.ScriptedNode.client;
 import static featuregrid.client.ScriptedNode.replying;
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -124,10 +125,40 @@ class ReplyTest {
         logger.setFilter(line -> logged.add(line.getMessage()));
         ReplyDecoder decoder = new ReplyDecoder();
         byte[] reply = PushResponse.newBuilder().addDeprecations("old").build().toByteArray();
-        decoder.push(reply);
-        decoder.push(reply);
+        decoder.push(reply, ScriptedNode.PUSH);
+        decoder.push(reply, ScriptedNode.PUSH);
         logger.setFilter(null);
         assertEquals(List.of("old"), logged);
+    }
+
+    @Test
+    void omittedViewsAndMissingRequestValuesAreExposedAndLoggedOneTime() {
+        List<String> logged = new ArrayList<>();
+        var logger = Logger.getLogger("featuregrid.client");
+        logger.setFilter(line -> logged.add(line.getMessage()));
+        ReplyDecoder decoder = new ReplyDecoder();
+        var read = Replies.of(Replies.column(DataType.Kind.INT).setFlags(0, Column.NO_VALUE)).toBuilder()
+                .addMissingRequestValues("bonus");
+        var push = PushResponse.newBuilder().setBefore(read).setAfter(read).addOmittedViews("other");
+        for (int call = 0; call < 2; call++) {
+            Batch batch = decoder.read(read.build().toByteArray(), READ, Layout.NONE);
+            PushResult result = decoder.push(push.build().toByteArray(), ScriptedNode.PUSH);
+            assertEquals(List.of("bonus"), batch.missingRequestValues());
+            assertEquals(List.of("bonus"), result.missingRequestValues());
+            assertEquals(List.of("other"), result.omittedViews());
+        }
+        logger.setFilter(null);
+        assertEquals(
+                List.of("bonus", "other"),
+                logged.stream()
+                        .map(line -> line.replaceAll(".*`(\\w+)`.*", "$1"))
+                        .toList());
+    }
+
+    @Test
+    void flagMatrixLacksTheBitOfNulls() {
+        var column = Replies.column(DataType.Kind.INT).setFlags(0, Column.NO_VALUE | 2);
+        assertArrayEquals(new byte[] {2}, Replies.decode(Replies.of(column)).flagMatrix());
     }
 
     private static void assertRounded(long unscaled, int scale) {

@@ -131,7 +131,7 @@ def test_read_of_three_entity_types_is_one_call(tmp_path: Path) -> None:
 
 def test_push_leaves_out_views_that_do_not_accept_the_event(grid: fg.Client) -> None:
     done = grid.push("payments", payment(merchant_id=None), features="fraud_v1")
-    assert done.after == {"spend_1h": 12.5, "ratio": None}
+    assert (dict(done.after), done.omitted_views) == ({"spend_1h": 12.5, "ratio": 1.0}, ("merchant_sales",))
 
 
 def test_mutual_tls_needs_a_client_certificate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

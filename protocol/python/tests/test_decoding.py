@@ -99,6 +99,7 @@ def test_columns_equal_their_single_values(parts: list[int], exact: bool) -> Non
             # Unlike equality, the text tells 1 from 1.0 and True.
             assert repr(found) == repr(expected), f"seed {seed}"
             assert result.to_dicts() == list(map(dict, result))
+            assert result.flags == {name: [row.flags[name] for row in result] for name in TYPES}
 
 
 @pytest.mark.parametrize(

@@ -30,6 +30,23 @@ def test_fake_raises_errors_and_records_pushes() -> None:
     assert fake.pushed == [("logins", event)]
 
 
+def test_fake_returns_and_logs_the_views_that_a_node_omits(grid: fg.Client, caplog: pytest.LogCaptureFixture) -> None:
+    fake, event = Fake(DEFINITIONS), payment(merchant_id=None)
+    features = ["user_spend:spend_1h", "user_logins", "merchant_sales"]
+    omitted = grid.push("payments", event, features=features).omitted_views
+    caplog.clear()
+    fake.push("payments", event, features=features, all_features=True)
+    assert caplog.messages == []
+    for _ in range(2):
+        assert list(fake.push("payments", event, features=features).after) == ["spend_1h", "count_1h", "sales_1h"]
+    assert sorted(message.split("`")[1] for message in caplog.messages) == sorted(omitted) != []
+
+
+def test_fake_refuses_an_unknown_flag() -> None:
+    with pytest.raises(fg.InvalidRequest, match="did you mean `inexact_input`"):
+        Fake(DEFINITIONS).set("user_logins", {"user_id": 1}, {"count_1h": 4}, flags=["inexact"])
+
+
 def test_fake_has_tables_with_vectors() -> None:
     fields = {"user_id": {"from": "key"}, "taste": {"path": "taste", "type": "vector(2)"}}
     table = {"entity": "user", "kafka": {"topic": "tastes"}, "format": "json", "fields": fields}

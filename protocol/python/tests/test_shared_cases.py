@@ -103,6 +103,7 @@ def test_read(node: ScriptedNode, case: Any, decimals: Any, recwarn: pytest.Warn
             check_rows(list(rows), case["expected"], decimals)
             if all(columns):
                 numpy.testing.assert_array_equal(rows.to_numpy(), numpy.hstack(columns))
+                assert rows.flag_matrix().shape == rows.to_numpy().shape
     assert deprecations(recwarn) == case["expected"]["deprecations"]
 
 

@@ -13,6 +13,7 @@ from ._deprecations import Deprecations
 from ._diagnostics import log, warn
 from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._nodes import NodePool
+from ._notices import Notices
 from ._program import JSON, run_program
 from ._progress import ShowProgress
 from ._push_call import PushCall
@@ -79,6 +80,7 @@ class ClusterBackend:
         self._exact = exact
         self._catalog: Catalog | None = None
         self._deprecations = Deprecations()
+        self._notices = Notices()
 
     def __repr__(self) -> str:
         return repr(",".join(self._nodes.seeds))
@@ -177,6 +179,7 @@ class ClusterBackend:
                 if all(reply.control_index == catalog.control_index for reply in replies):
                     for reply in replies:
                         self._deprecations.show(reply.deprecations[:])
+                        self._notices.log_missing_request_values(reply.missing_request_values[:])
                     return decode(batch, [(reply, rows) for reply, (_, rows) in zip(replies, parts, strict=True)])
             # With limited rights, a name that no longer exists is denied.
             except (InvalidRequest, NotFound, PermissionDenied, UnsupportedNode) as error:
@@ -198,28 +201,35 @@ class ClusterBackend:
             # Not a `DataWarning`: as an exception, it would suggest that the event was not appended.
             log.warning("push to `%s`: %s", request.source, reply.warning)
         self._deprecations.show_after_push([*reply.deprecations, *reply.before.deprecations, *reply.after.deprecations])
+        self._notices.log_missing_request_values(reply.after.missing_request_values[:])
         try:
+            if message.all_features and not reply.all_features:
+                raise UnsupportedNode("the node runs a release that ignores `all_features`; upgrade the cluster")
             if (message.views or message.service) and reply.after.control_index != catalog.control_index:
                 catalog = yield from self.fetch_catalog(context)
-            before = self._pushed_row(request, catalog, reply.before)
-            after = self._pushed_row(request, catalog, reply.after)
+            before = self._pushed_row(request, catalog, reply.before, reply.all_features)
+            after = self._pushed_row(request, catalog, reply.after, reply.all_features)
         except Error as error:
             failure = type(error)(f"{error}. The event was appended; do not push it again")
             failure.outcome = "appended"
             raise failure from None
-        return PushResult(
-            before, after, dict(reply.token.offsets), reply.partition, reply.offset, reply.late, reply.warning
-        )
+        # This does not rely on `reply.omitted_views`, which nodes of earlier releases lack.
+        requested, returned = catalog.select(request.features).columns, set(after)
+        omitted = tuple(dict.fromkeys(view.name for name, (view, _) in requested.items() if name not in returned))
+        self._notices.log_omitted_views(request.source, omitted)
+        token = dict(reply.token.offsets)
+        return PushResult(before, after, token, reply.partition, reply.offset, reply.late, reply.warning, omitted)
 
     def push_many(
         self, catalog: Catalog, source: str, events: Any, options: PushManyOptions, show: ShowProgress
     ) -> PushCounts:
         return push_many(self._nodes, catalog, source, events, options, show)
 
-    def _pushed_row(self, request: PushRequest, catalog: Catalog, reply: Message) -> Row:
+    def _pushed_row(self, request: PushRequest, catalog: Catalog, reply: Message, has_all_features: bool) -> Row:
         batch = request.empty_batch(catalog, self._exact)
-        # The node leaves out views that do not accept the event.
-        batch.retain_views({view.view for view in reply.views})
+        if not has_all_features:
+            # Of a view that does not accept the event, the node returns only the features that a join has read.
+            batch.retain_features({(column.view, column.feature) for column in reply.features})
         return Row(decode(batch, [(reply, 1)]), 0)
 
     def _changed_catalog(self, used: Catalog, error: Error, context: CallContext) -> Steps[Catalog]:

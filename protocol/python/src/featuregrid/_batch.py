@@ -12,7 +12,7 @@ from ._columns import Column
 from ._packed import PackedReply
 from ._times import from_micros
 from ._values import Status
-from .errors import PermissionDenied
+from .errors import InvalidRequest, PermissionDenied
 
 Token: TypeAlias = dict[int, int]
 """The next offset of each partition."""
@@ -53,6 +53,10 @@ class Batch:
         self.selection = selection
         self.size = size
         self.inputs = inputs
+        """The join keys and the request values."""
+        self.overrides: dict[str, list[Any]] = {}
+        """The request values that have the name of a join key, but were given separately."""
+        self.missing_request_values: tuple[str, ...] = ()
         self.control_index = control_index
         self.exact = exact
         self.packed: list[PackedReply] = []
@@ -82,13 +86,14 @@ class Batch:
         # The replies cannot be pickled.
         return vars(self) | {"views": self.views, "decode_views": dict, "columns": self.columns, "packed": []}
 
-    def retain_views(self, names: set[str]) -> None:
+    def retain_features(self, features: set[tuple[str, str]]) -> None:
         # Calls share their selections.
         self.selection = copy(self.selection)
         columns = self.selection.columns
         self.selection.columns = {
-            name: (view, result) for name, (view, result) in columns.items() if view.name in names
+            name: (view, result) for name, (view, result) in columns.items() if (view.name, result) in features
         }
+        names = {view.name for view, _ in self.selection.columns.values()}
         self.selection.views = [view for view in self.selection.views if view.name in names]
         self.selection.types = {name: self.selection.types[name] for name in self.selection.columns}
         self.columns = {name: self.columns[name] for name in self.selection.columns}
@@ -104,7 +109,20 @@ class Batch:
                     merged[partition] = max(offset, merged.get(partition, 0))
         return merged
 
+    def request_values(self) -> dict[str, list[Any]]:
+        """The columns to send. They include join keys, because nodes of earlier releases do not fill those in."""
+        keys = self.selection.keys
+        return {
+            name: self.inputs[name]
+            for name, of in self.selection.request.items()
+            if name in self.inputs and (of.shape == "scalar" or name not in keys)
+        } | self.overrides
+
     def spine_row(self, row: int) -> dict[str, Any]:
+        for name, values in self.overrides.items():
+            if values[row] != self.inputs[name][row]:
+                differs = f"row {row}: the request value `{name}` differs from the join key of that name"
+                raise InvalidRequest(f"{differs}, and a spine has one column for both; rename the request value")
         # Each view has its own entry, because the entities of a row are read at different offsets and times.
         tokens = {view.name: self._position(view.name, None, row) for view in self.selection.views}
         for view in self.selection.views:

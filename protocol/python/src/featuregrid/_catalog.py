@@ -55,6 +55,7 @@ class Source:
     """The names of views and tables."""
     row_key: list[str]
     """Empty unless its rows change."""
+    push_returns_all: bool = False
 
     def require_events(self) -> None:
         if self.row_key:
@@ -73,6 +74,7 @@ class View:
     results: dict[str, ResultType]
     hidden_joins: Sequence[str] = ()
     """The views that it joins and that the caller may not see. `sources` lacks them."""
+    has_filter: bool = False
 
 
 def full_name(view: View, result: str) -> str:
@@ -193,7 +195,7 @@ class Catalog:
         return found
 
     def _view(self, view: Message) -> View:
-        return _view(view, {view.name: self.sources[view.source]})
+        return replace(_view(view, {view.name: self.sources[view.source]}), has_filter=view.has_filter)
 
     def _joined_view(self, view: Message) -> View:
         sources = {
@@ -223,6 +225,7 @@ def _source(source: Message) -> Source:
         source.parent,
         looked_up,
         list(source.row_key),
+        source.push_returns_all,
     )
 
 

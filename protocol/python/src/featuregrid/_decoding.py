@@ -16,6 +16,9 @@ _Presence: TypeAlias = tuple[list[Status], list[int], list[int]]
 def decode(batch: Batch, replies: Sequence[tuple[Message, int]]) -> Batch:
     """Fills the batch from replies and their row counts. The replies must be in row order."""
     batch.decode_views = lambda: _views(replies)
+    if replies:
+        # All parts of a read send the same columns.
+        batch.missing_request_values = tuple(replies[0][0].missing_request_values[:])
     if all(reply.HasField("packed") for reply, _ in replies):
         batch.packed = [PackedReply(reply.packed, batch.selection, rows) for reply, rows in replies]
         return batch

@@ -30,7 +30,7 @@ def _padded(column: Column, kind: str) -> tuple[Any, Any]:
     if of.item not in _ITEMS[kind]:
         wanted = "a whole number" if kind == "i" else "a number"
         raise InvalidRequest(f"feature `{column.name}` is not {wanted}; select other features, or pass `dtype=object`")
-    cells = numpy.full((len(column.values), of.max_length or of.dimension or 1), None)
+    cells = numpy.full((len(column.values), of.matrix_width()), None)
     for row, value in zip(cells, column.values, strict=True):
         if value is None:
             continue

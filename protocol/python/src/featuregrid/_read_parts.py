@@ -15,7 +15,7 @@ _REPLY_BYTES_MAX = 32 << 20
 def split_rows(batch: Batch) -> Iterator[range]:
     step = min(
         _ENTITIES_MAX,
-        _REQUEST_VALUES_MAX // (len(batch.inputs) or 1),
+        _REQUEST_VALUES_MAX // (len(batch.inputs) + len(batch.overrides) or 1),
         _REPLY_BYTES_MAX // (batch.selection.reply_bytes or 1),
         _rows_for_lists(batch),
     )
@@ -35,8 +35,7 @@ def _rows_for_lists(batch: Batch) -> int:
         return _ENTITIES_MAX
     shared: list[Any] = []
     columns: list[list[Any]] = []
-    for name in declared.keys() & batch.inputs.keys():
-        values = batch.inputs[name]
+    for name, values in batch.request_values().items():
         if declared[name].shape == "list" and is_shared(values):
             shared.append(values[0])
         else:

@@ -47,11 +47,14 @@ class ReadRequest:
             raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
         table = self.entities if isinstance(self.entities, InputTable) else dict_table(self.entities, selection)
         inputs = _request_values(self.request, selection, len(table))
+        overrides = {key: inputs[key] for key in selection.keys if key in inputs}
         for name, column in request_columns(table, selection, known=[*selection.keys, *inputs]).items():
             inputs[name] = convert_request(name, column, table.values(column), selection.request)
         for key in selection.keys:
             inputs[key] = key_texts(key, table.values(key))
-        return Batch(selection, len(table), inputs, catalog.control_index, exact)
+        batch = Batch(selection, len(table), inputs, catalog.control_index, exact)
+        batch.overrides = overrides
+        return batch
 
     def messages(self, batch: Batch) -> Iterator[tuple[Message, int]]:
         """The message of each call, and the number of its rows."""
@@ -60,13 +63,14 @@ class ReadRequest:
         options |= {"service": selection.service} if selection.service else {"features": selection.references}
         if selection.has_vectors:
             options["packed_vectors"] = True
+        request_values = batch.request_values()
         for rows in split_rows(batch):
-            inputs = {name: values[rows.start : rows.stop] for name, values in batch.inputs.items()}
+            part = slice(rows.start, rows.stop)
             if selection.keys:
-                options["keys"] = [_key_column(key, inputs[key]) for key in selection.keys]
+                options["keys"] = [_key_column(key, batch.inputs[key][part]) for key in selection.keys]
             else:
                 options["entities"] = [{}] * len(rows)
-            request = _wire_columns(selection, inputs)
+            request = _wire_columns(selection, {name: values[part] for name, values in request_values.items()})
             yield GET_FEATURES.request(request=request, **options), len(rows)
 
     def _options(self) -> dict[str, Any]:
@@ -92,6 +96,7 @@ class PushRequest:
     key: str | bytes | None = None
     headers: Mapping[str, str | bytes] | None = None
     deletes: bool = False
+    all_features: bool = False
 
     def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
         selection = catalog.select(self.features)
@@ -108,6 +113,7 @@ class PushRequest:
             service=batch.selection.service,
             views=[] if batch.selection.service else [view.name for view in batch.selection.views],
             request=_wire_columns(batch.selection, batch.inputs),
+            all_features=self.all_features and bool(batch.selection.views),
         )
 
     def payload(self) -> bytes:

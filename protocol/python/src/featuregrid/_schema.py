@@ -34,6 +34,10 @@ class ResultType:
         """Whether it has a place in a matrix of floats."""
         return self.dimension > 0 or (self.shape == "scalar" and self.item not in ("text", "timestamp"))
 
+    def matrix_width(self) -> int:
+        """The number of its columns in a matrix."""
+        return self.max_length or self.dimension or 1
+
     def reply_bytes(self) -> int:
         """About what a full vector or list takes of the limit of a reply."""
         if self.sequence or self.max_length > _SHORT_LIST_ITEMS:

@@ -28,6 +28,15 @@ class Status(str, Enum):
     __repr__ = __str__
 
 
+FLAG_BITS = {"rounded": 1, "inexact_input": 2, "partial_coverage": 4}
+ALL_FLAGS = sum(FLAG_BITS.values())
+"""Replies have a further bit, which marks nulls."""
+
+
+def flag_names(bits: int) -> list[str]:
+    return [name for name, bit in FLAG_BITS.items() if bits & bit]
+
+
 def is_exact(decimals: Decimals) -> bool:
     if decimals not in ("float", "exact"):
         raise InvalidRequest(f'`decimals` is {decimals!r}; use "float" or "exact"')

@@ -70,10 +70,13 @@ class AsyncClient(ClientBase):
         request: Mapping[str, Any] | None = None,
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
+        all_features: bool = False,
         timeout: Duration | None = None,
     ) -> PushResult:
         """See `Client.push`. A cancelled push may have appended its event."""
-        push = PushRequest(source, event, requested(features, service), request, key, headers)
+        push = PushRequest(
+            source, event, requested(features, service), request, key, headers, all_features=all_features
+        )
         return await run_async(partial(self._backend.push, push), self._seconds(timeout))
 
     async def push_many(

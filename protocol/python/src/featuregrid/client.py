@@ -85,6 +85,7 @@ class Client(ClientBase):
         request: Mapping[str, Any] | None = None,
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
+        all_features: bool = False,
         timeout: Duration | None = None,
     ) -> PushResult:
         """Appends one event, a dict, a pandas Series or a payload, and returns `features` before and after it.
@@ -93,8 +94,14 @@ class Client(ClientBase):
         if its JSON has the `event_id` of its source. `key` selects the partition; the default is the join key.
         `service` is as in `get`. A row of a table, or of a source with `row_key`, is only appended; `sync_table`
         waits until it is served.
+
+        The result lacks the views that do not accept the event, unless the source has `push_returns: all` or the call
+        has `all_features`. Such views are then read with the event's fields as keys. A request value that is not in
+        `request` is the join key of its name, or else the event's declared field of that name.
         """
-        push = PushRequest(source, event, requested(features, service), request, key, headers)
+        push = PushRequest(
+            source, event, requested(features, service), request, key, headers, all_features=all_features
+        )
         return run_blocking(partial(self._backend.push, push), self._seconds(timeout))
 
     def push_many(

@@ -70,7 +70,7 @@ class UnsupportedNode(Error):
 
 
 class MissingValue(Error):
-    """`require()` found a status other than PRESENT and DEFAULTED."""
+    """`require()` found a status other than PRESENT and DEFAULTED, or `require_exact()` found a flag."""
 
 
 class ProgramNotFound(Error):

@@ -10,10 +10,8 @@ from ._diagnostics import optional_import, suggest
 from ._display import as_html, as_text
 from ._padding import padded_matrix
 from ._times import from_micros
-from ._values import Status
+from ._values import ALL_FLAGS, Status, flag_names
 from .errors import InvalidRequest, MissingValue
-
-_FLAGS = {1: "rounded", 2: "inexact_input", 4: "partial_coverage"}
 
 
 class _BatchSlice:
@@ -26,11 +24,16 @@ class _BatchSlice:
         """A read with this token as `at_least` sees state that is not older."""
         return self._batch.token(self._rows)
 
+    @property
+    def missing_request_values(self) -> tuple[str, ...]:
+        """The request values that the features need and that nothing supplies. They are null, and are logged once."""
+        return self._batch.missing_request_values
+
     def spine(self) -> list[dict[str, Any]]:
         """What `training_set` needs to reproduce these values: one dict per row, which can be logged as JSON.
 
         It has the join keys, request values, `as_of`, `control_index` and `tokens`. The reply to a push does not
-        contain the join keys, so add them to the spine of its rows.
+        contain the join keys, or the request values that were taken from the event. Add both to the spine of its rows.
         """
         return [self._batch.spine_row(row) for row in self._rows]
 
@@ -40,6 +43,14 @@ class _BatchSlice:
             for name, column in self._batch.columns.items():
                 if column.statuses[row] not in (Status.PRESENT, Status.DEFAULTED):
                     raise MissingValue(f"row {row}, feature `{name}`: the status is {column.statuses[row]}")
+
+    def require_exact(self) -> None:
+        """Like `require`, but also raises `MissingValue` if a value has a flag."""
+        self.require()
+        for row in self._rows:
+            for name, column in self._batch.columns.items():
+                if bits := column.flags[row] & ALL_FLAGS:
+                    raise MissingValue(f"row {row}, feature `{name}`: it is flagged as {', '.join(flag_names(bits))}")
 
     def __repr__(self) -> str:
         return as_text(self._batch, self._rows)
@@ -73,10 +84,7 @@ class Row(_BatchSlice, Mapping[str, Any]):
     @property
     def flags(self) -> dict[str, list[str]]:
         """For each feature, which of `rounded`, `inexact_input` and `partial_coverage` apply."""
-        return {
-            name: [flag for bit, flag in _FLAGS.items() if column.flags[self._row] & bit]
-            for name, column in self._batch.columns.items()
-        }
+        return {name: flag_names(column.flags[self._row]) for name, column in self._batch.columns.items()}
 
     @property
     def as_of(self) -> datetime:
@@ -108,6 +116,11 @@ class Rows(_BatchSlice):
     @property
     def status(self) -> dict[str, list[Status]]:
         return {name: list(column.statuses) for name, column in self._batch.columns.items()}
+
+    @property
+    def flags(self) -> dict[str, list[list[str]]]:
+        """For each feature, the flags of each row, as in `Row.flags`."""
+        return {name: list(map(flag_names, column.flags)) for name, column in self._batch.columns.items()}
 
     def to_dicts(self) -> list[dict[str, Any]]:
         columns = self._batch.values
@@ -151,10 +164,21 @@ class Rows(_BatchSlice):
         parts = [numpy.array(it.to_floats(), "float64").reshape(len(self), it.type.dimension or 1) for it in columns]
         return numpy.hstack(parts).astype(dtype)
 
+    def flag_matrix(self) -> Any:
+        """The flags of `to_numpy` as uint8, in the same shape: 1 rounded, 2 inexact_input, 4 partial_coverage.
+
+        All columns of a vector or a list have the flags of their feature.
+        """
+        numpy = optional_import("numpy")
+        columns = self._batch.columns.values()
+        by_feature = numpy.array([column.flags for column in columns], "uint32") & ALL_FLAGS
+        widths = [column.type.matrix_width() for column in columns]
+        return numpy.repeat(by_feature, widths, axis=0).T.astype("uint8", order="C")
+
 
 @dataclass(frozen=True)
 class PushResult:
-    """An event's position, and the features without and with it, of the requested views that accept the event."""
+    """An event's position, and the requested features without and with the event."""
 
     before: Row
     after: Row
@@ -165,6 +189,13 @@ class PushResult:
     """Whether the event is known to be late. It is then in the log, but in no feature."""
     warning: str = ""
     """Which of its values were rounded or could not be used, and whether it is late. It is also logged."""
+    omitted_views: tuple[str, ...] = ()
+    """The requested views that `before` and `after` lack, because they do not accept the event. Each is logged once."""
+
+    @property
+    def missing_request_values(self) -> tuple[str, ...]:
+        """See `Row.missing_request_values`."""
+        return self.after.missing_request_values
 
 
 @dataclass(frozen=True)

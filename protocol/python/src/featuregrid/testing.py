@@ -3,7 +3,7 @@
 import json
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
@@ -15,6 +15,8 @@ from ._definition_set import DefinitionSet, Variables, variable_flags
 from ._diagnostics import suggest
 from ._encoding import as_list, event_json, plain
 from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
+from ._fake_pushes import omittable_views, require_key_fields
+from ._notices import Notices
 from ._program import run_for_text
 from ._progress import ShowProgress
 from ._push_many import PushManyOptions
@@ -24,7 +26,7 @@ from ._schema import ResultType
 from ._tables import InputTable
 from ._times import to_micros
 from ._usage import Usage
-from ._values import Decimals, Status, is_exact, number
+from ._values import FLAG_BITS, Decimals, Status, is_exact, number
 from ._waiting import CallContext, Steps
 from .aio import AsyncClient
 from .client import Client
@@ -53,7 +55,8 @@ class _FakeBackend:
         else:
             self._define(load(definitions, variables))
         self.exact = exact
-        self.entities: dict[tuple[str, ...], dict[str, tuple[Any, Status]]] = {}
+        self.entities: dict[tuple[str, ...], dict[str, tuple[Any, Status, int]]] = {}
+        self._notices = Notices()
         self.errors: list[Error] = []
         self.pushed: list[tuple[str, Any]] = []
 
@@ -126,16 +129,23 @@ class _FakeBackend:
         raise _needs_node(" ".join(command))
 
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
-        batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
+        return self._stored_values((yield from self.fetch_catalog(context)), request)
+
+    def _stored_values(self, catalog: Catalog, request: ReadRequest, event_fields: Collection[str] = ()) -> Batch:
+        batch = request.empty_batch(catalog, self.exact)
+        supplied = {*batch.inputs, *event_fields}
+        batch.missing_request_values = tuple(sorted(batch.selection.request.keys() - supplied))
+        self._notices.log_missing_request_values(batch.missing_request_values)
+
         as_of = time.time_ns() // 1000 if request.as_of is None else to_micros(request.as_of, "as_of")
         for name, (view, result) in batch.selection.columns.items():
             column = batch.columns[name]
             for row in range(batch.size):
                 stored = self.entities.get(_entity_id(view, batch, row), {})
-                value, status = stored.get(result, (None, Status.NULL_VALUE if stored else Status.NOT_FOUND))
+                value, status, flags = stored.get(result, (None, Status.NULL_VALUE if stored else Status.NOT_FOUND, 0))
                 column.values.append(_typed(value, column.type, self.exact))
                 column.statuses.append(status)
-                column.flags.append(0)
+                column.flags.append(flags)
             times = [as_of] * batch.size
             for read in (view.name, *view.sources):
                 batch.views[read] = ServedView(times, times, [{0: len(self.pushed)}] * batch.size)
@@ -155,12 +165,17 @@ class _FakeBackend:
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
         catalog = yield from self.fetch_catalog(context)
-        paths = {name: field.path for name, field in catalog.input_source(request.source).fields.items()}
+        source = catalog.input_source(request.source)
         batch = request.empty_batch(catalog, self.exact)
         if batch.columns:
+            paths = {name: field.path for name, field in source.fields.items()}
             keys = {key: request.value_at(paths.get(key, [key])) for key in batch.selection.keys}
+            if request.all_features or source.push_returns_all:
+                require_key_fields(catalog, source, batch.selection)
+            else:
+                self._notices.log_omittable_views(source.name, omittable_views(source, batch.selection, keys))
             read = ReadRequest(request.features, InputTable([keys], "event"), request.request)
-            batch = yield from self.read(read, context)
+            batch = self._stored_values(catalog, read, source.fields)
         offset = len(self.pushed)
         self.pushed.append((request.source, None if request.deletes else json.loads(request.payload())))
         return PushResult(Row(batch, 0), Row(batch, 0), {0: offset + 1}, 0, offset)
@@ -175,9 +190,21 @@ class _FakeControls(ClientBase):
         self._timeout = 1.0
 
     def set(
-        self, features: str, entity: Mapping[str, Any], values: Mapping[str, Any], *, status: Status | None = None
+        self,
+        features: str,
+        entity: Mapping[str, Any],
+        values: Mapping[str, Any],
+        *,
+        status: Status | None = None,
+        flags: Collection[str] = (),
     ) -> None:
-        """Sets values of a view or service for an entity. The default status is PRESENT, or NULL_VALUE for None."""
+        """Sets values of a view or service for an entity. The default status is PRESENT, or NULL_VALUE for None.
+
+        `flags` has names such as `inexact_input`, and applies to all of these values.
+        """
+        if unknown := [flag for flag in flags if flag not in FLAG_BITS]:
+            raise InvalidRequest(f"there is no flag `{unknown[0]}`; {suggest(unknown[0], FLAG_BITS)}")
+        bits = sum(bit for flag, bit in FLAG_BITS.items() if flag in flags)
         batch = ReadRequest(features, InputTable([entity], "entity")).empty_batch(self._fake.catalog, self._fake.exact)
         for name, value in values.items():
             if name not in batch.columns:
@@ -187,7 +214,7 @@ class _FakeControls(ClientBase):
                 value = list(map(plain, items))
             default = Status.NULL_VALUE if value is None else Status.PRESENT
             stored = self._fake.entities.setdefault(_entity_id(view, batch, 0), {})
-            stored[result] = (value, Status(status or default))
+            stored[result] = (value, Status(status or default), bits)
 
     def fail(self, *errors: Error) -> None:
         """Makes the next calls raise these errors, one each."""
@@ -203,7 +230,8 @@ class Fake(_FakeControls, Client):
     """A `Client` that returns the values of `set`, and checks names and keys against the definitions.
 
     Other entities are NOT_FOUND, and other features of a known entity are NULL_VALUE. Nothing is computed: a push is
-    recorded in `pushed` and changes no value, nor does an import.
+    recorded in `pushed` and changes no value, nor does an import. A push returns all requested views, and logs those
+    that a node could omit.
 
     The program reads the definitions. Where it is not installed, pass a saved report of `validate` in their place.
     """

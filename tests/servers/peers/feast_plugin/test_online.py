@@ -40,6 +40,17 @@ def test_statuses_and_event_times(shop):
     assert reply.to_dict(include_event_timestamps=True)["recent__ts"] == [START.timestamp() + 1, START.timestamp() + 2, 0]
 
 
+def test_each_flagged_feature_is_logged_once(shop, caplog):
+    row = {"user_id": "long texts", "merchant_id": "long texts"}
+    shop.grid.push("payments", row | {"amount": 20, "item": "x" * 200, "ts": START})
+    features = ["user_spend:items", "merchant_sales:sales"]
+    asyncio.run(shop.store.get_online_features_async(features, [row]))
+    for _ in range(2):
+        shop.store.get_online_features([*features, "user_spend:kinds"], [row])
+    logged = [re.search("`(.*)` is flagged as (.*), which", message) for message in caplog.messages]
+    assert [found.groups() for found in logged if found] == [("user_spend:items", "inexact_input"), ("user_spend:kinds", "inexact_input")]
+
+
 def test_two_aliases_of_a_view_take_one_call(shop):
     before = read_count(shop.node)
     rows = {"payer": ["u1", "u9"], "payee": ["u2", "u1"]}

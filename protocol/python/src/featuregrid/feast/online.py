@@ -15,7 +15,9 @@ from feast.protos.feast.serving.ServingService_pb2 import FieldStatus, GetOnline
 from feast.protos.feast.types.EntityKey_pb2 import EntityKey
 from feast.protos.feast.types.Value_pb2 import Value
 
+from ..results import Rows
 from ._connection import Connection
+from ._flags import FlagLog
 from ._other import OtherOnlineStore
 from ._read import EntityRows, OnlineRead, check_key_types, rows_for_feast
 from ._settings import OnlineSettings, online_settings
@@ -39,6 +41,7 @@ class FeatureGridOnlineStore(OnlineStore):
     def __init__(self) -> None:
         self._connection: Connection | None = None
         self._other: OtherOnlineStore | None = None
+        self._flags = FlagLog()
 
     @property
     def async_supported(self) -> SupportedAsyncMethods:
@@ -93,7 +96,7 @@ class FeatureGridOnlineStore(OnlineStore):
         output = (online_features_response, full_feature_names, include_feature_view_version_metadata)
         if own:
             read = OnlineRead(own, _ENTITY_ROWS.get(), entity_name_to_join_key_map)
-            read.fill(self._connect(config).client().get(read.features, read.rows), *output)
+            read.fill(self._get(config, read), *output)
         if other and others:
             check_key_types(own, others)
             arguments = (other.config, others, join_key_values, entity_name_to_join_key_map, *output)
@@ -114,8 +117,7 @@ class FeatureGridOnlineStore(OnlineStore):
         output = (online_features_response, full_feature_names, include_feature_view_version_metadata)
         if own:
             read = OnlineRead(own, _ENTITY_ROWS.get(), entity_name_to_join_key_map)
-            client = await self._connect(config).async_client()
-            read.fill(await client.get(read.features, read.rows), *output)
+            read.fill(await self._get_async(config, read), *output)
         if other and others:
             check_key_types(own, others)
             arguments = (other.config, others, join_key_values, entity_name_to_join_key_map, *output)
@@ -140,7 +142,7 @@ class FeatureGridOnlineStore(OnlineStore):
         names = requested_features or [field.name for field in table.features]
         read = OnlineRead([(table, names)], rows, key_columns(table))
         response = GetOnlineFeaturesResponse()
-        read.fill(self._connect(config).client().get(read.features, read.rows), response)
+        read.fill(self._get(config, read), response)
         return [_stored_row(response, row) for row in range(len(rows))]
 
     async def online_read_async(
@@ -202,6 +204,17 @@ class FeatureGridOnlineStore(OnlineStore):
             await connection.close()
         if self._other:
             await self._other.store.close()
+
+    def _get(self, config: RepoConfig, read: OnlineRead) -> Rows:
+        rows = self._connect(config).client().get(read.features, read.rows)
+        self._flags.log_new(rows)
+        return rows
+
+    async def _get_async(self, config: RepoConfig, read: OnlineRead) -> Rows:
+        client = await self._connect(config).async_client()
+        rows = await client.get(read.features, read.rows)
+        self._flags.log_new(rows)
+        return rows
 
     def _connect(self, config: RepoConfig) -> Connection:
         if self._connection is None:

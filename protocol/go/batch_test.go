@@ -89,7 +89,8 @@ func TestTokenAndStalenessCoverAllViews(t *testing.T) {
 func TestFlagMatrixHasTheShapeOfTheMatrix(t *testing.T) {
 	batch := must(NewBatch(replyOf(`
 		features {view: "v" feature: "f" ints {values: [1, 2]} statuses: PRESENT flags: [0, 2]}
-		features {view: "v" feature: "e" type {kind: FLOAT shape: LIST dimension: 2} statuses: NOT_FOUND flags: [12, 8]}`,
+		features {view: "v" feature: "e" type {kind: FLOAT shape: LIST dimension: 2}
+			statuses: NOT_FOUND flags: [12, 8]}`,
 	), 2))
 	wantEqual(t, batch.FlagMatrix(), []byte{0, 4, 4, 2, 0, 0})
 	wantEqual(t, len(must(batch.Matrix64(nil))), 6)

@@ -37,10 +37,12 @@ feature_views:
         headers: RecordHeaders::new(&headers),
         ..RawRecord::default()
     };
-    match decoder.record(&record).unwrap() {
-        RecordOutcome::Routed(_) => decoder.last_event_time().to_string(),
-        outcome => decoder.explainer().explain(&record, outcome).unwrap_or_default().reveal(),
-    }
+    let outcome = decoder.record(&record).unwrap();
+    let time = decoder.last_event_time();
+    let explanation = decoder.explainer().explain(&record, outcome).unwrap_or_default().reveal();
+    // An undecided filter gives a row too, but a bad one.
+    let is_accepted = decoder.cut().unwrap().rows.heads().iter().any(|head| head.bad == 0);
+    if is_accepted { time.to_string() } else { explanation }
 }
 
 const LOGGED: &str = "2027-01-01T00:00:00Z";

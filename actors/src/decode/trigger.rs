@@ -130,8 +130,12 @@ impl TriggerProjector {
         // A field of the wrong type is null here. Only views report it.
         let mut faults = FieldFaults::default();
         let mut cells = RecordCells::new(&self.cells, &mut faults);
+        // If a view's filter is undecided, an event has a row there only to flag the features. A changing row counts.
+        let is_taken = |head: &&RowHead| head.bad & 1 == 0 || event.source.has_row_key();
         for sink in &self.sinks {
-            let Some(head) = accepted.iter().find(|head| sink.own_views.contains(&head.view)) else { continue };
+            let Some(head) = accepted.iter().filter(is_taken).find(|head| sink.own_views.contains(&head.view)) else {
+                continue;
+            };
             let Some(view) = views.iter().find(|view| view.index == head.view) else { continue };
             let texts = self.texts(sink, event, &mut cells);
             // `admits` checks the size only between records, so a single record may exceed it, up to twice the limit.

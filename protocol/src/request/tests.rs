@@ -182,7 +182,7 @@ joined_views:
   both:
     request: { other: text, tip: int }
     joins: { own: one, theirs: { view: two, key: { user_id: request.other } } }
-    derived: { plain: own.n, tipped: plain + request.tip, keyed: theirs.twice }
+    derived: { plain: own.n_1h, tipped: plain + request.tip, keyed: theirs.twice }
 ";
     let plan = compile(&format!("{DEFINITIONS}{more}"), "p", None, ControlIndex(0)).unwrap();
     let needed = |entry| {

@@ -7,6 +7,7 @@ import pytest
 
 from derived_shop import now, text_of
 from list_shop import merged
+from one_view import sink as sink_status
 from servers import WAIT, featuregrid, json_lines, until
 
 SHOP = """project: shop
@@ -54,10 +55,10 @@ def counting(condition, **keys):
 
 
 class Shop:
-    def __init__(self, servers, text, **options):
+    def __init__(self, servers, text, *flags, **options):
         self.servers, self.events = servers, []
         self.file = servers.write("definitions.yaml", text)
-        self.node = servers.node("--definitions", self.file, "--ranges", 2, **options).ready()
+        self.node = servers.node("--definitions", self.file, "--ranges", 2, *flags, **options).ready()
         self.time = now() - 10_000
 
     def push(self, *flags, source="payments", check=True, **fields):
@@ -242,6 +243,15 @@ def test_undecided_filter_of_a_view_flags_from_the_upgrade_on(servers):
     shop.node.stop()
     shop.node.start().ready()
     assert shop.read() == wanted
+
+
+def test_undecided_filter_of_a_view_neither_triggers_its_sink_nor_widens_a_push(servers):
+    features = view({"n": {"count": True, "window": "1d"}}, where="amount / items > 1")
+    sink = {"sinks": {"out": {"trigger": "event", "features": ["v"], "parquet": {"every": "1s"}}}}
+    shop = Shop(servers, definitions(features, sink, version=1), "--store", f"file://{servers.path('store')}")
+    assert [shop.pushed("--features", "v", items=items)["after"] for items in (0, 1)] == [{}, {"n": 1}]
+    until("the sink has sent everything", lambda: 0 < (it := sink_status(shop.node, "out"))["sent"] == it["triggered"])
+    assert sink_status(shop.node, "out")["triggered"] == 1
 
 
 def test_changing_row_from_before_the_upgrade_is_retracted_as_it_was_added(servers):

@@ -5,7 +5,7 @@ import re
 
 import yaml
 
-from manual_pages import section
+from manual_pages import section, without_version
 from one_view import start_node
 from servers import featuregrid, json_lines
 
@@ -44,7 +44,7 @@ def merged(*parts):
 
 def example(*parts, **view):
     """The keywords add to the view `bought`."""
-    return merged(code_in(EXAMPLE), {"feature_views": {"bought": view}}, *parts)
+    return merged(without_version(code_in(EXAMPLE)), {"feature_views": {"bought": view}}, *parts)
 
 
 def start_shop(servers, text, *flags, purchases=PURCHASES, **options):

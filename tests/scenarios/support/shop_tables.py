@@ -12,9 +12,9 @@ import pyarrow.parquet as pq
 
 from clusters import Cluster, balanced, running
 from kafka_topics import Topic
+from manual_pages import without_version
 from past_payments import iso
 from python_package import import_package
-from manual_pages import without_version
 from servers import ROOT, WAIT, run
 
 # The previous release reads its feature view only without the setting.

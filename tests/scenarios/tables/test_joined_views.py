@@ -15,8 +15,8 @@ import pytest
 
 from clusters import Cluster, balanced
 from kafka_topics import Topic
-from past_payments import iso, write_history
 from manual_pages import without_version
+from past_payments import iso, write_history
 from servers import ROOT, WAIT, featuregrid, json_lines, result_of, until
 
 # Without the setting, views are NOT_FOUND, which joined views must handle, and the previous release reads them.

@@ -105,7 +105,7 @@ def test_changed_window_fails_with_its_line_also_in_junit(servers):
 
 def test_failure_says_what_became_of_each_event(servers):
     definitions = SPEND.replace("ts\nfeature_views", "ts\n    event_id: id\nfeature_views")
-    definitions = definitions.replace("missing: empty", "where: is_null(amount) || amount < 100")
+    definitions = definitions.replace("    features:", "    where: is_null(amount) || amount < 100\n    features:")
     events = [(1, 1, "08:00"), (2, 2, "10:00"), (2, 2, "10:00"), (3, 500, "10:01"), (4, "", "10:02"), (5, 5, "23:00")]
     lines = SPEND_CASE.splitlines()[:-1]
     lines[4:7] = ["        - {{ user_id: u1, id: {}, amount: {}, ts: 2026-03-05T{}:00Z }}".format(*it) for it in events]

@@ -18,7 +18,7 @@ use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
 #[derive(Clone, Debug, PartialEq)]
 pub enum PushedField {
     Valid(Value),
-    /// It has the wrong type, or cannot be computed.
+    /// The field has the wrong type, or cannot be computed.
     Invalid,
 }
 

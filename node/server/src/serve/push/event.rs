@@ -64,7 +64,8 @@ impl DecodedEvent {
         let checked = checker.check(new, |event| {
             let values = PushedValues::new(source, event);
             if fields.is_empty() && !views.is_empty() {
-                named_keys = source.fields.iter().zip(event.fields).filter_map(as_key).collect();
+                named_keys =
+                    source.fields.iter().zip(event.fields).filter_map(|(field, value)| as_key(field, value)).collect();
                 declared_keys = values.keys();
             }
             let wanted = views.iter().flat_map(|view| plan.reads().readable(*view).request());
@@ -81,7 +82,8 @@ impl DecodedEvent {
     }
 
     fn add_keys(&mut self, plan: &Plan, rows: &RowBatch) {
-        for row in rows.iter() {
+        // A view whose filter is undecided has a row only for its flags.
+        for row in rows.iter().filter(|row| row.head.bad & 1 == 0) {
             let number = row.head.place.row().unwrap_or(0) as usize;
             self.accepted.push(AcceptedRow { view: usize::from(row.head.view), number, key: Arc::from(row.key) });
         }
@@ -164,7 +166,7 @@ impl DecodedEvent {
     }
 }
 
-fn as_key((field, value): (&FieldPlan, &DecodedField<'_>)) -> Option<(String, String)> {
+fn as_key(field: &FieldPlan, value: &DecodedField<'_>) -> Option<(String, String)> {
     Some((field.name.clone(), value.key(field)?.into_owned()))
 }
 

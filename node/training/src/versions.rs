@@ -12,9 +12,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::training::{ImportStages, import_of};
 use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::definition;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{
@@ -172,8 +174,29 @@ struct StoredSourcePast {
     /// The end of each partition at the cluster's first start.
     backlog_ends: BTreeMap<u32, Offset>,
     earlier_formats: Vec<EarlierFormat>,
+    /// Which records the cluster has read before it began to flag undecided filters.
+    unflagged: UnflaggedRecords,
     /// For a derived source, where its log begins and where its past lookups are stored.
     derived: DerivedPast,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct UnflaggedRecords {
+    until: Option<Timestamp>,
+    ends: BTreeMap<u32, Offset>,
+}
+
+impl UnflaggedRecords {
+    fn of(history: &ActivationHistory, id: SourceId, served: &SourcePlan) -> Self {
+        if served.level < FormatLevel::UNDECIDED_FILTERS {
+            Self { until: Some(Timestamp::MAX), ends: BTreeMap::new() }
+        } else if served.has_row_key() {
+            // A changing row is retracted by the rule of its own load time, so offsets do not decide there.
+            Self { until: served.past.unflagged_until, ends: BTreeMap::new() }
+        } else {
+            Self { until: None, ends: history.upgrade_offsets(id, FormatLevel::UNDECIDED_FILTERS) }
+        }
+    }
 }
 
 impl StoredPast {
@@ -212,6 +235,11 @@ impl StoredPast {
                     unserved_stages: served.past.unserved_stages.clone(),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
                     earlier_formats: if is_as_served { history.earlier_formats(served_id) } else { Vec::new() },
+                    unflagged: if is_only_input {
+                        UnflaggedRecords::of(history, served_id, served)
+                    } else {
+                        UnflaggedRecords::default()
+                    },
                     derived: if is_only_input {
                         recorded_past(plan, id, &history.latest().plan)
                     } else {
@@ -268,6 +296,7 @@ impl StoredPast {
                 unserved_stages,
                 backlog_ends,
                 earlier_formats,
+                unflagged,
                 derived,
             } = stored.clone();
             let past = &mut plan.sources[*id].past;
@@ -282,6 +311,8 @@ impl StoredPast {
                 unserved_stages,
                 backlog_ends,
                 earlier_formats,
+                unflagged_until: unflagged.until,
+                unflagged_ends: unflagged.ends,
                 derived,
                 ..past.clone()
             };

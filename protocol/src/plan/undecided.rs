@@ -3,6 +3,7 @@
 use super::{ErrorPolicy, SourcePlan};
 use crate::expression::Expression;
 use crate::format_level::FormatLevel;
+use crate::ids::{Offset, PartitionId};
 use crate::time::Timestamp;
 
 impl SourcePlan {
@@ -20,5 +21,12 @@ impl SourcePlan {
     #[must_use]
     pub fn flags_undecided_filters(&self, log_timestamp: Timestamp) -> bool {
         self.level >= FormatLevel::UNDECIDED_FILTERS && self.past.unflagged_until < Some(log_timestamp)
+    }
+
+    /// Whether a cluster has read this event before its upgrade. A training set decodes all events at the newest level,
+    /// and needs this to give the values that were served.
+    #[must_use]
+    pub fn was_served_unflagged(&self, partition: PartitionId, offset: Offset) -> bool {
+        self.past.unflagged_ends.get(&partition.number()).is_some_and(|end| offset < *end)
     }
 }

@@ -214,7 +214,11 @@ impl ChunkBuilder {
             number_row(input, row);
         }
 
-        let undecided = UndecidedRecords::of(source, event.log_timestamp);
+        let undecided = if source.was_served_unflagged(self.partition, event.offset) {
+            UndecidedRecords::Unmatched
+        } else {
+            UndecidedRecords::of(source, event.log_timestamp)
+        };
         let mut accepted = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {

@@ -10,9 +10,11 @@
 //!
 //! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_protocol::definition;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{EarlierFormat, Plan};
 use featuregrid_protocol::position::OffsetVector;
@@ -114,6 +116,18 @@ impl ActivationHistory {
             Some(EarlierFormat { format: format.clone(), ends: ends.collect() })
         });
         changes.collect()
+    }
+
+    /// The offsets at which an upgrade has raised a source to `level` or above, by partition number. Empty if there was
+    /// no such upgrade.
+    #[must_use]
+    pub fn upgrade_offsets(&self, source: SourceId, level: FormatLevel) -> BTreeMap<u32, Offset> {
+        let has_level = |entry: &PlanActivation| entry.plan.source(source).map(|source| source.level >= level);
+        let mut steps = self.iter().zip(self.iter().skip(1));
+        let upgrade = steps.find(|(before, after)| has_level(before) == Some(false) && has_level(after) == Some(true));
+        let offsets = upgrade.into_iter().flat_map(|(_, after)| &after.at.0);
+        let source_offsets = offsets.filter(|(partition, _)| partition.source() == source);
+        source_offsets.map(|(partition, offset)| (partition.number(), *offset)).collect()
     }
 
     /// A copy of `plan` that also has the earlier formats of each source, so that it can decode old records.

@@ -42,6 +42,7 @@ impl<T: Serialize> Serialize for OrderedObject<'_, T> {
 impl<'a> OutputLine<'a> {
     fn new(
         row: usize,
+        set: &TrainingSet,
         has_statuses: bool,
         labels: impl Iterator<Item = &'a SpineColumn>,
         results: impl Iterator<Item = (&'a String, &'a TrainingColumn)>,
@@ -57,9 +58,12 @@ impl<'a> OutputLine<'a> {
 
         for (name, column) in results {
             // A result has no status if the row does not read its view.
-            let Some(status) = column.mark(row).status() else { continue };
-            line.features.0.push((name, to_json(&column.value(row))));
-            let Some(statuses) = &mut line.status else { continue };
+            let status = column.mark(row).status();
+            // Selected features are a model's inputs, so every row has all of them.
+            if status.is_some() || set.spine.selected.ordered.is_some() {
+                line.features.0.push((name, to_json(&column.value(row))));
+            }
+            let (Some(status), Some(statuses)) = (status, &mut line.status) else { continue };
             statuses.0.push((name, status.name()));
             line.flags.0.push((name, column.mark(row).flags().collect()));
         }
@@ -71,7 +75,7 @@ pub(super) fn write(set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
     for row in 0..set.answers.rows() {
         let results = set.answers.columns.iter().map(|column| (&column.name, column));
-        let mut line = OutputLine::new(row, !set.spine.added.has_only_values, set.spine.columns.iter(), results)?;
+        let mut line = OutputLine::new(row, set, !set.spine.added.has_only_values, set.spine.columns.iter(), results)?;
         line.flags.0.retain(|(_, flags)| !flags.is_empty());
         writeln!(out, "{}", serde_json::to_string(&line)?)?;
     }
@@ -91,7 +95,7 @@ pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<
         let (names, columns) = results_of_row(plan, set, row);
         let results = names.iter().zip(columns);
         let present = labels.iter().copied().filter(|column| !column.cells.is_absent(row));
-        writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, true, present, results)?)?)?;
+        writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, set, true, present, results)?)?)?;
     }
     Ok(out.flush()?)
 }

@@ -81,6 +81,14 @@ class Shop:
         done = featuregrid("eval", self.file, "--events", f"payments={events}", "--spine", spine, "--features", name)
         return with_flags(json_lines(done.stdout)[0])
 
+    def trained(self, name="v"):
+        """From the store of a node that was started with `with_store`."""
+        spine = self.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": now()}])
+        output = self.servers.path("set.jsonl")
+        flags = ["--events", f"file://{self.servers.path('store')}", "--spine", spine, "--features", name]
+        featuregrid("training-set", self.file, *flags, "--wait", "5m", "-o", output)
+        return with_flags(json_lines(output.read_text())[0])
+
     def over_http(self, features, query=""):
         body = json.dumps({"features": features, "entities": {"user": ["u1"]}}).encode()
         url = f"http://{self.node.feast}/get-online-features{query}"
@@ -91,6 +99,10 @@ class Shop:
         file = self.servers.write("definitions.yaml", text)
         done = self.node.command(command, file, *(WAIT if command == "apply" else []), check=False)
         return done.stdout + done.stderr
+
+
+def with_store(servers):
+    return ["--store", f"file://{servers.path('store')}", "--history-every", "1s"]
 
 
 def with_flags(row):
@@ -231,15 +243,18 @@ def test_filter_that_cannot_be_evaluated_flags_its_features(servers):
 def test_undecided_filter_of_a_view_flags_from_the_upgrade_on(servers):
     features = {"n": {"count": True, "window": "1d"}, "total": {"sum": "amount", "window": "1d"}}
     features["recent"] = {"count": True, "window": "last 5 within 1d"}
-    shop = Shop(servers, definitions(view(features, where="amount / items > 1"), version=1), level=4)
+    shop = Shop(
+        servers, definitions(view(features, where="amount / items > 1"), version=1), *with_store(servers), level=4
+    )
     shop.push(items=1)
     shop.push(items=0)
-    assert shop.read() == {"n": 1, "total": 10, "recent": 1}
+    assert shop.read() == shop.trained() == {"n": 1, "total": 10, "recent": 1}
 
     shop.node.command("upgrade")
+    assert shop.read() == shop.trained() == {"n": 1, "total": 10, "recent": 1}
     shop.push(items=0)
     wanted = {"n": (1, "inexact_input"), "total": (10, "inexact_input"), "recent": (1, "inexact_input")}
-    assert shop.read() == wanted
+    assert shop.read() == shop.trained() == wanted
     shop.node.stop()
     shop.node.start().ready()
     assert shop.read() == wanted
@@ -248,10 +263,38 @@ def test_undecided_filter_of_a_view_flags_from_the_upgrade_on(servers):
 def test_undecided_filter_of_a_view_neither_triggers_its_sink_nor_widens_a_push(servers):
     features = view({"n": {"count": True, "window": "1d"}}, where="amount / items > 1")
     sink = {"sinks": {"out": {"trigger": "event", "features": ["v"], "parquet": {"every": "1s"}}}}
-    shop = Shop(servers, definitions(features, sink, version=1), "--store", f"file://{servers.path('store')}")
+    shop = Shop(servers, definitions(features, sink, version=1), *with_store(servers))
     assert [shop.pushed("--features", "v", items=items)["after"] for items in (0, 1)] == [{}, {"n": 1}]
     until("the sink has sent everything", lambda: 0 < (it := sink_status(shop.node, "out"))["sent"] == it["triggered"])
     assert sink_status(shop.node, "out")["triggered"] == 1
+
+
+def test_push_warns_of_each_view_that_leaves_out_its_event(servers):
+    features = view({"n": counting("amount / items > 1")})
+    features["feature_views"]["w"] = features["feature_views"]["v"] | {"where": "amount / items > 2"}
+    warnings = Shop(servers, definitions(features)).push("--features", "w", items=0).stderr
+    assert "of `v` leaves out the event" in warnings and "of `w` leaves out the event" in warnings
+
+
+def test_push_warns_of_a_derived_source_only_for_a_null_key(servers):
+    derived = """sources: { rich: { from: payments, with: { before: spend }, fields: { earlier: before.total } } }
+feature_views:
+  v: { entity: shop, source: rich, where: amount > 100, features: { n: { count: true, window: 1d } } }
+"""
+    shop = Shop(servers, definitions(derived))
+    assert "no view" not in shop.push("--features", "v", "--deadline", "1m").stderr
+    assert "join key `shop` is null" in shop.push("--features", "v", "--deadline", "1m", amount=500, shop=None).stderr
+
+
+def test_selected_features_are_null_for_a_null_key(servers):
+    file = servers.write("definitions.yaml", definitions(SERVICE))
+    events = servers.write_lines("events.jsonl", [{"user": "u1", "shop": "s1", "amount": 1, "ts": now()}])
+    rows = [{"user": user, "shop": "s1", "domain": "b.org", "as_of": now()} for user in ("u1", None)]
+    flags = ["--events", f"payments={events}", "--events", f"disputes={events}", "--service", "model"]
+    flags += ["--spine", servers.write_lines("spine.jsonl", rows)]
+    featuregrid("training-set", file, *flags, "-o", output := servers.path("set.jsonl"))
+    for text in (output.read_text(), featuregrid("eval", file, *flags).stdout):
+        assert [list(row["features"].values()) for row in json_lines(text)] == [[1, 0, 1], [1, 0, None]]
 
 
 def test_changing_row_from_before_the_upgrade_is_retracted_as_it_was_added(servers):
@@ -265,12 +308,14 @@ def test_changing_row_from_before_the_upgrade_is_retracted_as_it_was_added(serve
 feature_views:
   v: { entity: user, source: orders, where: 10 / items > 1, features: { n: { count: true, window: lifetime } } }
 """
-    shop = Shop(servers, definitions(orders, version=1), level=4)
+    shop = Shop(servers, definitions(orders, version=1), *with_store(servers), level=4)
 
     def count_after(id, items):
         shop.push(source="orders", id=id, items=items)
         shop.node.command("tables", "sync", "orders", *WAIT)
-        return with_flags(shop.node.json("get", "v", "user=u1")[0])["n"]
+        served = with_flags(shop.node.json("get", "v", "user=u1")[0])
+        assert shop.trained() == served
+        return served["n"]
 
     assert [count_after(1, 1), count_after(2, 0)] == [1, 1]
     shop.node.command("upgrade")

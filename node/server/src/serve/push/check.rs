@@ -1,6 +1,7 @@
 //! Decodes pushed events before their append. Lateness is not checked: it depends on the partition at the time of the
 //! append.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -152,8 +153,8 @@ impl EventChecker {
             new.key = default_key(decoder, &chunk);
         }
 
-        let warning = warning.or_else(|| left_out_warning(&self.plan, &chunk));
-        let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
+        let mut warnings = warning.map_or_else(|| left_out_warnings(&self.plan, &chunk), |warning| vec![warning]);
+        warnings.extend(rounding.lines(decoder.source_plan()));
         Ok(CheckedEvent { chunk, times, warnings })
     }
 
@@ -164,11 +165,13 @@ impl EventChecker {
     }
 }
 
-/// Names a feature that leaves out the event and gets a flag, although the event's fields are valid.
-fn left_out_warning(plan: &Plan, chunk: &DecodedChunk) -> Option<String> {
+/// For each view, names a feature that leaves out the event and gets a flag, although the event's fields are valid.
+fn left_out_warnings(plan: &Plan, chunk: &DecodedChunk) -> Vec<String> {
     // The loader of a changing row may still supply its values.
     let of_events = |view: &&ViewPlan| !plan.source_of(view).has_table_log();
-    chunk.rows.heads().iter().filter(|head| head.bad != 0).find_map(|head| {
+    let mut seen_views = BTreeSet::new();
+    let flagged_rows = chunk.rows.heads().iter().filter(|head| head.bad != 0 && seen_views.insert(head.view));
+    let warnings = flagged_rows.filter_map(|head| {
         let view = plan.views.get(usize::from(head.view)).filter(of_events)?;
         let measure_of = |feature: &FeaturePlan| view.ladders[feature.ladder].columns[feature.column].measure;
         let feature = view.features.iter().find(|feature| head.bad >> measure_of(feature) & 1 == 1)?;
@@ -193,7 +196,8 @@ fn left_out_warning(plan: &Plan, chunk: &DecodedChunk) -> Option<String> {
             "`{feature}` of `{view}` leaves out the event, and gets the flag inexact_input: {}",
             causes.join(", or ")
         ))
-    })
+    });
+    warnings.collect()
 }
 
 /// The record key for the event that was just decoded into `chunk`. The key is the row key if the source has one, and

@@ -121,11 +121,12 @@ impl DecodedEvent {
             }
 
             self.add_keys(plan, &rows);
-            let name = &plan.sources[derived].name;
-            if rows.is_empty() {
-                self.warnings.push(format!(
-                    "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
-                ));
+            let mut join_keys = plan.views.iter().filter(|view| view.source == derived).flat_map(|view| &view.keys);
+            if rows.is_empty()
+                && let Some((key, _)) = join_keys.find(|(key, _)| self.key_part(key).is_none())
+            {
+                let name = &plan.sources[derived].name;
+                self.warnings.push(format!("no view of `{name}` counts the event, and its join key `{key}` is null"));
             }
         }
         Ok(())

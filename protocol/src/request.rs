@@ -25,6 +25,8 @@ use crate::value::Value;
 
 /// Maximum characters of a value quoted in an error.
 const QUOTED_CHARS: usize = 60;
+/// A text with fewer digits is not read as epoch milliseconds, because it is more likely a date or epoch seconds.
+const MILLIS_DIGITS_MIN: usize = 12;
 
 /// A request value before conversion.
 #[derive(Clone, Debug, PartialEq)]
@@ -406,7 +408,13 @@ impl TypedRequestValue {
                 number(text, domain)?
             }
             (FieldKind::Timestamp, RawRequestValue::Timestamp(at)) => Self::Timestamp(*at),
-            (FieldKind::Timestamp, RawRequestValue::Text(text)) => Self::Timestamp(Timestamp::parse(text).ok()?),
+            (FieldKind::Timestamp, RawRequestValue::Text(text)) => match Timestamp::parse(text) {
+                Ok(at) => Self::Timestamp(at),
+                Err(_) if text.len() >= MILLIS_DIGITS_MIN => {
+                    Self::single(&RawRequestValue::Number(text.clone()), kind)?
+                }
+                Err(_) => return None,
+            },
             (FieldKind::Timestamp, RawRequestValue::Number(text)) => {
                 Self::Timestamp(Timestamp::from_millis(text.parse().ok()?)?)
             }

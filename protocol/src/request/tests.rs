@@ -90,6 +90,8 @@ fn values_convert_like_fields_and_text_converts_to_any_type() {
         (FieldKind::Timestamp, RawRequestValue::Timestamp(noon), Some(TypedRequestValue::Timestamp(noon))),
         (FieldKind::Timestamp, number("1.5"), None),
         (FieldKind::Timestamp, text("noon"), None),
+        (FieldKind::Timestamp, text("1767268800000"), Some(TypedRequestValue::Timestamp(noon))),
+        (FieldKind::Timestamp, text("1767268800"), None),
     ] {
         assert_eq!(read(kind, written.clone()), want, "{written} as {kind:?}");
     }

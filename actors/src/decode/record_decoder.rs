@@ -151,6 +151,15 @@ impl RecordDecoder {
         Some(outcome)
     }
 
+    /// Passes the fields outside the list of `explode` to `inspect`, for a record whose list has no rows.
+    pub fn inspect_outer_fields(&self, record: &RawRecord<'_>, inspect: impl FnOnce(&ParsedRecord<'_>)) {
+        let mut fields = Vec::new();
+        if self.reader.extractor.payload(record, &mut fields).is_ok() {
+            self.reader.extractor.complete(record, &mut fields);
+            inspect(&record.parsed(self.reader.event_time(&fields), &fields));
+        }
+    }
+
     /// Like [`Self::record`], for a record that was read from columns instead of a payload. For a derived source,
     /// `event` contains the fields of the parent source.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {

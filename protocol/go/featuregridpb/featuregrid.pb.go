@@ -2062,8 +2062,8 @@ func (x *Header) GetValue() []byte {
 	return nil
 }
 
-// For a source with `explode`, the entity is that of the first row that a view takes. `before` is at the time of the
-// oldest row; `event_micros` and `after` refer to the newest.
+// For a source with `explode`, the entity is that of the first row that a view takes, or with `all_features` that of
+// the record's first row. `before` is at the time of the oldest row; `event_micros` and `after` refer to the newest.
 type PushResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The event's position in the log. A read with `token` as `at_least` includes the event.

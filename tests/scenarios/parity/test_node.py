@@ -55,9 +55,11 @@ def counting(condition, **keys):
 
 
 class Shop:
-    def __init__(self, servers, text, *flags, **options):
+    def __init__(self, servers, text, has_store=False, **options):
         self.servers, self.events = servers, []
         self.file = servers.write("definitions.yaml", text)
+        self.store = f"file://{servers.path('store')}"
+        flags = ["--store", self.store, "--history-every", "1s"] if has_store else []
         self.node = servers.node("--definitions", self.file, "--ranges", 2, *flags, **options).ready()
         self.time = now() - 10_000
 
@@ -82,11 +84,10 @@ class Shop:
         return with_flags(json_lines(done.stdout)[0])
 
     def trained(self, name="v"):
-        """From the store of a node that was started with `with_store`."""
         spine = self.servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": now()}])
         output = self.servers.path("set.jsonl")
-        flags = ["--events", f"file://{self.servers.path('store')}", "--spine", spine, "--features", name]
-        featuregrid("training-set", self.file, *flags, "--wait", "5m", "-o", output)
+        flags = ["--events", self.store, "--known", "as-happened", "--spine", spine, "--features", name]
+        featuregrid("training-set", self.file, *flags, *WAIT, "-o", output)
         return with_flags(json_lines(output.read_text())[0])
 
     def over_http(self, features, query=""):
@@ -99,10 +100,6 @@ class Shop:
         file = self.servers.write("definitions.yaml", text)
         done = self.node.command(command, file, *(WAIT if command == "apply" else []), check=False)
         return done.stdout + done.stderr
-
-
-def with_store(servers):
-    return ["--store", f"file://{servers.path('store')}", "--history-every", "1s"]
 
 
 def with_flags(row):
@@ -243,9 +240,7 @@ def test_filter_that_cannot_be_evaluated_flags_its_features(servers):
 def test_undecided_filter_of_a_view_flags_from_the_upgrade_on(servers):
     features = {"n": {"count": True, "window": "1d"}, "total": {"sum": "amount", "window": "1d"}}
     features["recent"] = {"count": True, "window": "last 5 within 1d"}
-    shop = Shop(
-        servers, definitions(view(features, where="amount / items > 1"), version=1), *with_store(servers), level=4
-    )
+    shop = Shop(servers, definitions(view(features, where="amount / items > 1"), version=1), has_store=True, level=4)
     shop.push(items=1)
     shop.push(items=0)
     assert shop.read() == shop.trained() == {"n": 1, "total": 10, "recent": 1}
@@ -263,7 +258,7 @@ def test_undecided_filter_of_a_view_flags_from_the_upgrade_on(servers):
 def test_undecided_filter_of_a_view_neither_triggers_its_sink_nor_widens_a_push(servers):
     features = view({"n": {"count": True, "window": "1d"}}, where="amount / items > 1")
     sink = {"sinks": {"out": {"trigger": "event", "features": ["v"], "parquet": {"every": "1s"}}}}
-    shop = Shop(servers, definitions(features, sink, version=1), *with_store(servers))
+    shop = Shop(servers, definitions(features, sink, version=1), has_store=True)
     assert [shop.pushed("--features", "v", items=items)["after"] for items in (0, 1)] == [{}, {"n": 1}]
     until("the sink has sent everything", lambda: 0 < (it := sink_status(shop.node, "out"))["sent"] == it["triggered"])
     assert sink_status(shop.node, "out")["triggered"] == 1
@@ -288,11 +283,11 @@ feature_views:
 
 def test_selected_features_are_null_for_a_null_key(servers):
     file = servers.write("definitions.yaml", definitions(SERVICE))
-    events = servers.write_lines("events.jsonl", [{"user": "u1", "shop": "s1", "amount": 1, "ts": now()}])
+    events = servers.write_lines("events.jsonl", [{"user": "u1", "shop": "s1", "amount": 1, "ts": now() - 1000}])
     rows = [{"user": user, "shop": "s1", "domain": "b.org", "as_of": now()} for user in ("u1", None)]
     flags = ["--events", f"payments={events}", "--events", f"disputes={events}", "--service", "model"]
     flags += ["--spine", servers.write_lines("spine.jsonl", rows)]
-    featuregrid("training-set", file, *flags, "-o", output := servers.path("set.jsonl"))
+    featuregrid("training-set", file, *flags, "--known", "as-happened", "-o", output := servers.path("set.jsonl"))
     for text in (output.read_text(), featuregrid("eval", file, *flags).stdout):
         assert [list(row["features"].values()) for row in json_lines(text)] == [[1, 0, 1], [1, 0, None]]
 
@@ -308,7 +303,7 @@ def test_changing_row_from_before_the_upgrade_is_retracted_as_it_was_added(serve
 feature_views:
   v: { entity: user, source: orders, where: 10 / items > 1, features: { n: { count: true, window: lifetime } } }
 """
-    shop = Shop(servers, definitions(orders, version=1), *with_store(servers), level=4)
+    shop = Shop(servers, definitions(orders, version=1), has_store=True, level=4)
 
     def count_after(id, items):
         shop.push(source="orders", id=id, items=items)
@@ -359,3 +354,48 @@ def test_version_holds_for_one_file_of_a_folder(servers):
     node = servers.node("--definitions", folder, "--ranges", 2).ready()
     [reply] = node.json("get", "--service", "model", "user=u1", "shop=s1", "domain=b.org")
     assert reply["features"] == {"n_risk": 0, "n_large": 0, "total": None}
+
+
+CART = """sources:
+  carts:
+    kafka: { topic: carts }
+    format: json
+    explode: items
+    fields: { user: user, shop: { path: items.shop, type: text }, price: { path: items.price, type: int } }
+    event_timestamp: ts
+feature_views:
+  dear: { entity: shop, source: carts, where: price > 5, features: { sold: { count: true, window: 1d } } }
+  buyer:
+    entity: user
+    source: carts
+    features: { lines: { count: true, window: 1d } }
+    request: { shop: text, at: timestamp }
+    derived: { asked: request.shop, hour: hour_of_day(request.at) }
+"""
+
+
+def test_push_of_all_views_describes_the_first_row_of_a_list(servers):
+    shop = Shop(servers, definitions(CART))
+    shop.push()
+
+    def after(*items):
+        items = [{"shop": name, "price": price} for name, price in items]
+        found = shop.pushed("--features", "dear,buyer,spend", source="carts", items=items)["after"]
+        return [found[name] for name in ("asked", "sold", "lines", "total")]
+
+    assert after(("a", 1), ("b", 9)) == ["a", 0, 2, 10]
+    assert after((None, 9), ("b", 9)) == [None, None, 4, 10]
+    assert after(("b", 1)) == ["b", 2, 5, 10]
+    assert after() == [None, None, 5, 10]
+
+
+def test_read_and_spine_accept_a_numeric_key_and_epoch_milliseconds(servers):
+    shop = Shop(servers, definitions(CART))
+    shop.push()
+    noon = 1767268800000
+    served = shop.read("buyer", "--request", "shop=5", "--request", f"at={noon}")
+    assert served == {"lines": 0, "asked": "5", "hour": 12}
+    spine = servers.write_lines("spine.jsonl", [{"user": "u1", "shop": 5, "at": noon, "as_of": shop.time}])
+    events = servers.write_lines("carts.jsonl", [{"user": "u2", "items": [{"shop": "a"}], "ts": shop.time}])
+    done = featuregrid("eval", shop.file, "--events", f"carts={events}", "--spine", spine, "--features", "buyer")
+    assert with_flags(json_lines(done.stdout)[0]) == served

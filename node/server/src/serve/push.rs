@@ -117,7 +117,7 @@ async fn push_in_stages(
 
     let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
     let mut record = new_record(node, &plan, source, event)?;
-    let mut decoded = DecodedEvent::new(node, &plan, &mut record, &views, deadline).await?;
+    let mut decoded = DecodedEvent::new(node, &plan, &mut record, &views, returns, deadline).await?;
     let bypasses_lateness = record.admit;
     let log_timestamp = record.timestamp;
     // Ingest does not report lateness per event, so it is inferred from the partition's position before and after.
@@ -248,7 +248,7 @@ fn group_by_key(
 }
 
 /// Reads the event's entity in every returned view, at the event time and a microsecond later, from the same state.
-/// With `explode`, reads the entity of the view's first row, before and after all rows.
+/// With `explode`, reads the entities of one row, before and after all rows.
 async fn read_before_and_after(
     node: &Arc<Node>,
     plan: &Plan,

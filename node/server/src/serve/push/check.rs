@@ -158,6 +158,11 @@ impl EventChecker {
         Ok(CheckedEvent { chunk, times, warnings })
     }
 
+    /// Passes the fields of a checked record to `inspect`, if its list of `explode` has no rows.
+    pub(super) fn inspect_outer_fields(&self, new: &NewRecord, inspect: impl FnOnce(&ParsedRecord<'_>)) {
+        self.decoder.inspect_outer_fields(&self.as_raw(new), inspect);
+    }
+
     /// The declared fields that none of the events so far had.
     pub(super) fn missing_fields(&self) -> Vec<String> {
         let fields = &self.decoder.source_plan().fields;

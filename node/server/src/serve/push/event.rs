@@ -9,7 +9,7 @@ use featuregrid_actors::joins::JoinedRead;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{FieldPlan, Plan};
+use featuregrid_protocol::plan::{FieldPlan, Plan, PushReturns};
 use featuregrid_protocol::request::RawRequestValue;
 use featuregrid_protocol::row::{Position, RowBatch};
 use featuregrid_protocol::time::Timestamp;
@@ -27,7 +27,8 @@ pub(super) struct DecodedEvent {
     /// The event time of the oldest row.
     pub(super) oldest: Timestamp,
     pub(super) warnings: Vec<String>,
-    /// The rows that views have accepted, in order.
+    returns: PushReturns,
+    /// The rows that views have accepted, in order. A push that returns all views describes only the first row.
     accepted: Vec<AcceptedRow>,
     /// The values that can be join keys, by name: those of the views that accept the event, and the fields with a path.
     named_keys: BTreeMap<String, String>,
@@ -52,6 +53,7 @@ impl DecodedEvent {
         plan: &Arc<Plan>,
         new: &mut NewRecord,
         views: &[usize],
+        returns: PushReturns,
         deadline: Instant,
     ) -> Result<Self, Status> {
         let mut checker = EventChecker::new(plan, new.source);
@@ -61,7 +63,7 @@ impl DecodedEvent {
         let mut named_keys = BTreeMap::new();
         let mut declared_keys = BTreeMap::new();
         let mut fields = Vec::new();
-        let checked = checker.check(new, |event| {
+        let mut inspect = |event: &ParsedRecord<'_>| {
             let values = PushedValues::new(source, event);
             if fields.is_empty() && !views.is_empty() {
                 named_keys =
@@ -70,13 +72,18 @@ impl DecodedEvent {
             }
             let wanted = views.iter().flat_map(|view| plan.reads().readable(*view).request());
             fields.push(wanted.filter_map(|value| Some((value.name.clone(), values.field(value)?))).collect());
-        });
-        let CheckedEvent { chunk, warnings, .. } = checked.map_err(Status::invalid_argument)?;
+        };
+        let checked = checker.check(new, &mut inspect);
+        let CheckedEvent { chunk, warnings, times } = checked.map_err(Status::invalid_argument)?;
+        if times.is_none() && source.explode.is_some() && returns == PushReturns::All {
+            checker.inspect_outer_fields(new, inspect);
+        }
 
         // The maximum stays `Timestamp::MIN` if the record explodes an empty list, and so has no event time.
         let ts = if chunk.max_after == Timestamp::MIN { new.timestamp } else { chunk.max_after };
         let oldest = chunk.rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-        let mut decoded = Self { ts, oldest, warnings, accepted: Vec::new(), named_keys, declared_keys, fields };
+        let mut decoded =
+            Self { ts, oldest, warnings, returns, accepted: Vec::new(), named_keys, declared_keys, fields };
         decoded.add_keys(plan, &chunk.rows);
         Ok(decoded)
     }
@@ -85,7 +92,9 @@ impl DecodedEvent {
         // A view whose filter is undecided has a row only for its flags.
         for row in rows.iter().filter(|row| row.head.bad & 1 == 0) {
             let number = row.head.place.row().unwrap_or(0) as usize;
-            self.accepted.push(AcceptedRow { view: usize::from(row.head.view), number, key: Arc::from(row.key) });
+            if number == 0 || self.returns == PushReturns::Matching {
+                self.accepted.push(AcceptedRow { view: usize::from(row.head.view), number, key: Arc::from(row.key) });
+            }
         }
         // In reverse order, so that the first row wins if several have a join key of the same name.
         for row in self.accepted.iter().rev() {

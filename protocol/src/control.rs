@@ -8,7 +8,7 @@
 //! The format level is the version of what the nodes of a cluster may write. A backfill computes features from past
 //! events, and an import is a backfill that adds past events from files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -86,6 +86,8 @@ pub enum ControlChange {
     /// Reports lost records of a table or a source with `row_key`, or confirms a new snapshot. `definitions` repeats
     /// the active text.
     LostRows { definitions: String, source: SourceId, lost: LostRows },
+    /// Like [`Self::Erase`], while the sources in `unread` could not be read to their ends.
+    EraseUnread { definitions: String, request: Box<ErasureRequest>, unread: BTreeSet<SourceId> },
 }
 
 impl ControlChange {
@@ -164,7 +166,18 @@ impl ControlChange {
 
     #[must_use]
     pub fn erasure(&self) -> Option<&ErasureRequest> {
-        if let Self::Erase { request, .. } = self { Some(request) } else { None }
+        if let Self::Erase { request, .. } | Self::EraseUnread { request, .. } = self { Some(request) } else { None }
+    }
+
+    /// An erasure, in the oldest form that can store it.
+    #[must_use]
+    pub fn erase(definitions: String, request: ErasureRequest, unread: BTreeSet<SourceId>) -> Self {
+        let request = Box::new(request);
+        if unread.is_empty() {
+            Self::Erase { definitions, request }
+        } else {
+            Self::EraseUnread { definitions, request, unread }
+        }
     }
 
     /// The lowest format level that can store the change. A cluster begins at the level of its genesis entry.
@@ -176,6 +189,7 @@ impl ControlChange {
             Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
             Self::Import { .. } | Self::Fill { .. } | Self::Erase { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
             Self::LostRows { .. } => FormatLevel::LOST_ROWS,
+            Self::EraseUnread { .. } => FormatLevel::UNREAD_ERASURES,
         }
     }
 
@@ -192,6 +206,7 @@ impl ControlChange {
         | Self::Import { definitions, .. }
         | Self::Fill { definitions, .. }
         | Self::Erase { definitions, .. }
+        | Self::EraseUnread { definitions, .. }
         | Self::LostRows { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
@@ -208,6 +223,7 @@ impl ControlChange {
         | Self::Import { definitions, .. }
         | Self::Fill { definitions, .. }
         | Self::Erase { definitions, .. }
+        | Self::EraseUnread { definitions, .. }
         | Self::LostRows { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
@@ -236,6 +252,7 @@ impl ControlChange {
             | Self::Split { .. }
             | Self::Import { .. }
             | Self::Erase { .. }
+            | Self::EraseUnread { .. }
             | Self::LostRows { .. }
             | Self::Amendment { .. } => &NONE,
         }

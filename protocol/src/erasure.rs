@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 pub use self::list::ErasureList;
 pub use self::progress::{ErasureProgress, NodeErasureProgress, RewriteCheckpoint};
 pub use self::reach::ErasureReach;
-use crate::ids::{ControlIndex, Offset, SourceId, TopicId};
+use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, TopicId};
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
 
@@ -97,4 +97,18 @@ pub struct Erasure {
     /// The number of sources at the activation. `at` does not apply to sources that were added later.
     pub sources: usize,
     pub reach: ErasureReach,
+}
+
+impl Erasure {
+    /// Whether the erasure is complete only after this partition has been read up to its activation offset.
+    #[must_use]
+    pub fn awaits(&self, partition: PartitionId) -> bool {
+        !self.reach.unread.contains(&partition.source())
+    }
+
+    /// Whether `offsets` are past all records that the erasure waits for.
+    #[must_use]
+    pub fn is_passed_by(&self, offsets: &OffsetVector) -> bool {
+        self.at.0.iter().all(|(partition, at)| offsets.get(*partition) >= *at || !self.awaits(*partition))
+    }
 }

@@ -20,6 +20,22 @@ pub struct LogEndSample {
     pub ends: OffsetVector,
 }
 
+impl LogEndSample {
+    /// `None` if the partition could not be read, which a sample records as `Offset::MAX`.
+    #[must_use]
+    pub fn known_end(&self, partition: PartitionId) -> Option<Offset> {
+        Some(self.ends.get(partition)).filter(|end| *end < Offset::MAX)
+    }
+
+    /// The ends of the partitions that could be read.
+    #[must_use]
+    pub fn known_ends(&self) -> OffsetVector {
+        let mut known = self.ends.clone();
+        known.0.retain(|_, end| *end < Offset::MAX);
+        known
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct LogEndHistory {
     /// Oldest first.
@@ -38,8 +54,7 @@ impl LogEndHistory {
                 *end = Offset::MAX;
             }
         }
-        let known = sample.ends.0.iter().filter(|(_, end)| **end < Offset::MAX);
-        self.furthest.raise(&OffsetVector(known.map(|(partition, end)| (*partition, *end)).collect()));
+        self.furthest.raise(&sample.known_ends());
 
         match self.samples.last_mut() {
             Some(last) if last.ends == sample.ends => last.at = sample.at,
@@ -74,6 +89,14 @@ impl LogEndHistory {
             partitions.clone().all(|partition| offsets.get(partition) >= sample.ends.get(partition))
         };
         self.samples.iter().rev().find(is_covered).map(|sample| now - sample.at)
+    }
+
+    /// The time of the first sample that proves that the log had this offset.
+    #[must_use]
+    pub fn arrival(&self, partition: PartitionId, offset: Offset) -> Option<MonotonicTime> {
+        // Records are usually recent, so the search begins with the newest sample.
+        let known = self.samples.iter().rev().filter_map(|sample| Some((sample.at, sample.known_end(partition)?)));
+        known.take_while(|(_, end)| *end > offset).last().map(|(at, _)| at)
     }
 
     /// The retained samples, oldest first.
@@ -167,6 +190,16 @@ mod tests {
         }
         let staleness = |of: PartitionId| ends.staleness(MonotonicTime(31), [of].into_iter(), &at([7, 7]));
         assert_eq!(PARTITIONS.map(staleness), [Some(Span(21)), Some(Span(1))]);
+    }
+
+    #[test]
+    fn unreadable_partition_proves_no_arrival() {
+        let mut ends = LogEndHistory::default();
+        for (now, end) in [(10, 1), (20, Offset::MAX), (30, 3), (40, Offset::MAX)] {
+            ends.push(LogEndSample { at: MonotonicTime(now), ends: at([end, 0]) });
+        }
+        let arrivals = [0, 2, 3].map(|offset| ends.arrival(PARTITIONS[0], offset).map(|at| at.0));
+        assert_eq!(arrivals, [Some(10), Some(30), None]);
     }
 
     #[test]

@@ -9,12 +9,12 @@
 //! last known segment ends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
-use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_object_store::bulk::try_list_page;
 use featuregrid_object_store::object::ObjectStore;
@@ -68,6 +68,8 @@ struct KnownSegments {
     failure: Option<ClassifiedError>,
     /// Why the last segment that was fetched does not decode.
     damage: Option<ClassifiedError>,
+    /// The error of a damaged segment, for as long as a reader waits at it.
+    awaited_damage: Weak<String>,
 }
 
 impl SegmentLog {
@@ -312,6 +314,22 @@ impl SegmentLog {
     pub fn obstacle(&self) -> Option<ClassifiedError> {
         let known = self.known.lock();
         known.damage.clone().or_else(|| known.failure.clone())
+    }
+
+    /// Records that a reader waits at a damaged segment, until the result is dropped.
+    #[must_use]
+    pub fn await_repair(&self, why: String) -> Arc<String> {
+        let why = Arc::new(why);
+        self.known.lock().awaited_damage = Arc::downgrade(&why);
+        why
+    }
+
+    /// The damage that keeps readers from reaching the end of the log. Unlike [`Self::obstacle`], this ignores old
+    /// segments that no reader waits for.
+    pub fn blocking_damage(&self) -> Option<String> {
+        let known = self.known.lock();
+        let of_last_segment = known.failure.as_ref().filter(|failure| failure.kind() == ErrorKind::Damaged);
+        known.awaited_damage.upgrade().map(|why| why.to_string()).or(of_last_segment.map(ToString::to_string))
     }
 
     /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is the name of

@@ -6,6 +6,7 @@
 
 pub mod outage;
 mod error;
+mod fault;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 pub use self::error::{LogError, RecordRefusal};
+pub use self::fault::{SourceFault, SourceFaultKind};
 
 /// Maximum records per poll. The worker checks its stop flag and memory budget between polls.
 pub const POLL_RECORDS_MAX: usize = 1024;
@@ -124,6 +126,25 @@ pub trait EventLog: Send + Sync {
     /// # Errors
     /// [`LogError::Unavailable`].
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError>;
+
+    /// The partitions of one source, ascending. A fault of another source does not affect this.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn partitions_of(&self, source: SourceId) -> Result<Vec<PartitionId>, LogError> {
+        Ok(self.partitions()?.into_iter().filter(|partition| partition.source() == source).collect())
+    }
+
+    /// Why this source cannot be read now, if the cause lies with the source alone.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`] if the whole log does not answer.
+    fn fault(&self, _source: SourceId) -> Result<Option<SourceFault>, LogError> {
+        Ok(None)
+    }
+
+    /// Sets the id of a topic that could not be described, so that consumers notice if another topic takes its name.
+    fn expect_topic(&self, _source: SourceId, _id: TopicId) {}
 
     /// Which offsets a partition holds.
     ///

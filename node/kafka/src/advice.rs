@@ -10,11 +10,11 @@ use super::topic_config::{TIMESTAMP_TYPE, TopicConfig, TopicConfigResult};
 /// A shorter retention leaves no time to repair an outage of the object store.
 const RETENTION_MIN: Span = Span::seconds(86_400);
 
-/// Logs a warning for each such setting; `described` is in the order of the plan's event sources.
-pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
+/// Logs a warning for each such setting; `described` is in the order of `sources`.
+pub(super) fn warn_of_settings(plan: &Plan, sources: &[&SourcePlan], described: &[TopicConfigResult]) {
     // The topics whose settings cannot be read, by the error.
     let mut unknown: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (source, described) in plan.sources.event_sources().zip(described) {
+    for (source, described) in sources.iter().zip(described) {
         let topic = source.topic.as_str();
         match described {
             Ok(settings) => {

@@ -3,15 +3,18 @@
 //! Otherwise a producer with a wrong clock would determine which records are late.
 
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_protocol::plan::{LatenessClock, Plan, SourcePlan};
+use featuregrid_protocol::plan::{LatenessClock, SourcePlan};
 
 use super::topic_config::{TIMESTAMP_TYPE, TopicConfigResult};
 
 const NEEDED: &str = "LogAppendTime";
 
-/// Checks the topics of sources that judge lateness by append time; `described` is in their order in the plan.
-pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), ClassifiedError> {
-    for (source, described) in plan.sources.event_sources().zip(described) {
+/// Checks the topics of sources that judge lateness by append time; `described` is in the order of `sources`.
+pub(super) fn check_append_time(
+    sources: &[&SourcePlan],
+    described: &[TopicConfigResult],
+) -> Result<(), ClassifiedError> {
+    for (source, described) in sources.iter().zip(described) {
         if source.lateness_clock == LatenessClock::AppendTime {
             check_source(source, described)?;
         }
@@ -69,8 +72,8 @@ mod tests {
     fn unreadable_settings_are_accepted_for_event_time() {
         let mut plan = featuregrid_fixtures::plan();
         let silent = [Err(ClassifiedError::refused("no right to"))];
-        assert_eq!(check_append_time(&plan, &silent), Ok(()));
+        assert_eq!(check_append_time(&[&plan.sources[0]], &silent), Ok(()));
         plan.sources[0].lateness_clock = LatenessClock::AppendTime;
-        assert!(check_append_time(&plan, &silent).is_err());
+        assert!(check_append_time(&[&plan.sources[0]], &silent).is_err());
     }
 }

@@ -31,7 +31,9 @@ use std::ffi::CStr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use featuregrid_base::log::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, TopicIdentity};
+use featuregrid_base::log::{
+    EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, SourceFault, TopicIdentity,
+};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::limits::SOURCES_MAX;
 use featuregrid_protocol::plan::Plan;
@@ -53,7 +55,7 @@ pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::create_if_missing;
 pub use self::topic::{
     create_topic, delete_topics, ensure_topic, missing_topics, probe_brokers, require_topic, unknown_topics,
-    wait_for_topics,
+    wait_for_leaders, wait_for_topics,
 };
 pub use self::topic_config::{TopicCleanup, batch_limit, check_topics, topic_cleanup};
 pub use self::whole_topic::{read_newest, read_topic};
@@ -121,8 +123,12 @@ impl SourceTopics {
         sources.zip(names).filter(|(_, name)| !name.is_empty())
     }
 
+    fn of_source(&self, source: SourceId) -> Option<&str> {
+        self.iter().find(|(id, _)| *id == source).map(|(_, name)| name)
+    }
+
     fn name(&self, partition: PartitionId) -> &str {
-        self.iter().find(|(source, _)| *source == partition.source()).map_or("(no topic)", |(_, name)| name)
+        self.of_source(partition.source()).unwrap_or("(no topic)")
     }
 
     fn partition(&self, topic: &[u8], number: i32) -> Option<PartitionId> {
@@ -159,7 +165,7 @@ impl KafkaLog {
         })
     }
 
-    fn partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
+    fn fetch_partitions(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
         let Some(layout) = topic::describe_topic(&self.client, &self.cluster, name)? else {
             return Err(LogError::Unavailable {
                 what: format!("topic `{name}` at {}", self.cluster.brokers()),
@@ -181,7 +187,7 @@ impl KafkaLog {
         let known = self.partitions.lock().get(&source).cloned();
         match known.filter(|(fetched_at, _)| fetched_at.elapsed() < PARTITIONS_AGE_MAX) {
             Some((_, partitions)) => Ok(partitions),
-            None => self.partitions_of(source, name),
+            None => self.fetch_partitions(source, name),
         }
     }
 
@@ -251,10 +257,22 @@ impl EventLog for KafkaLog {
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         let mut partitions = Vec::new();
         for (source, name) in self.topics.iter() {
-            partitions.extend(self.partitions_of(source, name)?);
+            partitions.extend(self.fetch_partitions(source, name)?);
         }
         partitions.sort_unstable();
         Ok(partitions)
+    }
+
+    fn partitions_of(&self, source: SourceId) -> Result<Vec<PartitionId>, LogError> {
+        self.topics.of_source(source).map_or(Ok(Vec::new()), |name| self.fetch_partitions(source, name))
+    }
+
+    fn fault(&self, source: SourceId) -> Result<Option<SourceFault>, LogError> {
+        self.topics.of_source(source).map_or(Ok(None), |name| topic::fault_of(&self.client, &self.cluster, name))
+    }
+
+    fn expect_topic(&self, source: SourceId, id: TopicId) {
+        self.identities.lock().insert(source, id);
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {

@@ -1,10 +1,11 @@
 //! Creates and deletes topics, and finds missing ones.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::log::LogError;
 use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::log::{LogError, SourceFault, SourceFaultKind};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::retry::RetryPolicy;
 use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
@@ -21,6 +22,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a new topic may take to be known everywhere.
 const APPEAR_MAX: Duration = Duration::from_secs(60);
+
+/// How long a start waits for leaders, which all topics lack for a moment after the brokers have restarted.
+const ELECTION_MAX: Duration = Duration::from_secs(30);
 
 /// Creates a topic with broker defaults and unlimited retention, and waits until its partitions have leaders. Returns
 /// `false` if it already exists.
@@ -112,18 +116,71 @@ pub(super) fn describe_topic(
     cluster: &KafkaCluster,
     topic: &str,
 ) -> Result<Option<TopicLayout>, LogError> {
-    let failed = |error| client.unavailable(format!("topic `{topic}` at {}", cluster.brokers()), &error);
-    let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT).map_err(failed)?;
+    fetch_layout(client, topic).map_err(|error| not_described(client, cluster, topic, &error))
+}
+
+fn not_described(client: &ConsumerClient, cluster: &KafkaCluster, topic: &str, error: &KafkaError) -> LogError {
+    client.unavailable(format!("topic `{topic}` at {}", cluster.brokers()), error)
+}
+
+fn fetch_layout(client: &ConsumerClient, topic: &str) -> Result<Option<TopicLayout>, KafkaError> {
+    let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
     let Some(found) = metadata.topics().first() else { return Ok(None) };
     match found.error().map(Code::from) {
         // These errors mean that the topic is missing or not ready, which its partitions show below.
         None | Some(Code::UnknownTopicOrPartition | Code::LeaderNotAvailable) => {}
-        Some(code) => return Err(failed(KafkaError::MetadataFetch(code))),
+        Some(code) => return Err(KafkaError::MetadataFetch(code)),
     }
 
     let partitions = found.partitions().len() as u32;
     let has_leaders = found.partitions().iter().all(|partition| partition.leader() >= 0);
     Ok((partitions > 0).then_some(TopicLayout { partitions, has_leaders }))
+}
+
+/// Why a topic cannot be read although the brokers answer; blocks.
+pub(super) fn fault_of(
+    client: &ConsumerClient,
+    cluster: &KafkaCluster,
+    topic: &str,
+) -> Result<Option<SourceFault>, LogError> {
+    let (kind, problem) = match fetch_layout(client, topic) {
+        Ok(Some(layout)) if layout.has_leaders => return Ok(None),
+        Ok(Some(_)) => (SourceFaultKind::NoLeader, "has a partition without a leader"),
+        Ok(None) => (SourceFaultKind::MissingTopic, "does not exist"),
+        Err(KafkaError::MetadataFetch(Code::TopicAuthorizationFailed)) => {
+            (SourceFaultKind::Denied, "may not be described by this user")
+        }
+        Err(error) => return Err(not_described(client, cluster, topic, &error)),
+    };
+    Ok(Some(SourceFault { kind, why: format!("topic `{topic}` at {} {problem}", cluster.brokers()) }))
+}
+
+/// Those of `topics` that cannot be read, each with the reason; blocks.
+pub(super) fn faults_of(
+    cluster: &KafkaCluster,
+    topics: &[String],
+) -> Result<BTreeMap<String, SourceFaultKind>, LogError> {
+    let client = cluster.metadata_client().map_err(not_created)?;
+    let mut faults = BTreeMap::new();
+    for topic in topics {
+        faults.extend(fault_of(&client, cluster, topic)?.map(|fault| (topic.clone(), fault.kind)));
+    }
+    Ok(faults)
+}
+
+/// Waits until the brokers answer, and then for a limited time until the existing topics have leaders.
+pub async fn wait_for_leaders(cluster: &KafkaCluster, topics: &[String]) -> Result<(), LogError> {
+    let mut first_answer = None;
+    loop {
+        let cluster = cluster.clone();
+        let topics = topics.to_vec();
+        let faults = OutagePolicy::Wait.spawn_request(move || faults_of(&cluster, &topics)).await?;
+        let waited = first_answer.get_or_insert_with(Instant::now).elapsed();
+        if waited >= ELECTION_MAX || !faults.values().any(|kind| *kind == SourceFaultKind::NoLeader) {
+            return Ok(());
+        }
+        tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
+    }
 }
 
 /// Asks the brokers for a topic, and does not wait long; blocks.

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use rdkafka::admin::{AdminOptions, ConfigResource, ResourceSpecifier};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::append_time::check_append_time;
+use super::topic::faults_of;
 use super::{KafkaCluster, REQUEST_TIMEOUT, advice};
 
 /// Selects whether producers or brokers set record timestamps.
@@ -20,17 +22,23 @@ pub(super) type TopicConfig = BTreeMap<String, String>;
 /// The settings of a topic, or why they could not be read.
 pub(super) type TopicConfigResult = Result<TopicConfig, ClassifiedError>;
 
-/// Rejects topics that do not meet their source's requirements, and warns about risky settings.
+/// Rejects topics that do not meet their source's requirements, and warns about risky settings. A topic that cannot be
+/// read is skipped, so that it does not keep a node from serving the others.
 pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), ClassifiedError> {
-    let topics: Vec<&str> = plan.sources.event_sources().map(|source| source.topic.as_str()).collect();
-    if topics.is_empty() {
+    let all_topics: Vec<String> = plan.sources.event_sources().map(|source| source.topic.clone()).collect();
+    let asked = cluster.clone();
+    // If the brokers do not answer, the next request fails too.
+    let faults = OutagePolicy::Fail.spawn_request(move || faults_of(&asked, &all_topics)).await.unwrap_or_default();
+    let sources = Vec::from_iter(plan.sources.event_sources().filter(|source| !faults.contains_key(&source.topic)));
+    if sources.is_empty() {
         return Ok(());
     }
 
     // If the whole request fails, its error becomes the result of every topic.
-    let described = describe(cluster, topics).await.unwrap_or_else(|error| vec![Err(error); plan.sources.len()]);
-    check_append_time(plan, &described)?;
-    advice::warn_of_settings(plan, &described);
+    let topics = sources.iter().map(|source| source.topic.as_str()).collect();
+    let described = describe(cluster, topics).await.unwrap_or_else(|error| vec![Err(error); sources.len()]);
+    check_append_time(&sources, &described)?;
+    advice::warn_of_settings(plan, &sources, &described);
     Ok(())
 }
 

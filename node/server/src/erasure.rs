@@ -20,6 +20,7 @@ mod status;
 mod store_steps;
 mod task;
 mod unknown_keys;
+mod unread;
 mod verify;
 
 use std::sync::Arc;

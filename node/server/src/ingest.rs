@@ -19,6 +19,7 @@ mod segments;
 pub mod segment_logs;
 pub mod dead_letters;
 pub mod embedded;
+pub mod faults;
 mod rejection;
 pub mod log_ends;
 pub mod log_start;

@@ -74,6 +74,8 @@ pub struct NodeSettings {
     pub outage_policy: OutagePolicy,
     /// Set if the brokers do not answer and the store has a cluster. The node then starts from its snapshots.
     pub outage: Option<LogOutage>,
+    /// The setting `serve.outage_staleness`.
+    pub outage_staleness: Option<Span>,
     /// The node's local data directory.
     pub data: Arc<DataDir>,
     /// The cluster's object store. Defaults to a folder in `data`.
@@ -125,6 +127,7 @@ impl NodeSettings {
             log: Arc::from(log),
             outage_policy: OutagePolicy::Fail,
             outage: None,
+            outage_staleness: None,
             data,
             objects: None,
             ranges,
@@ -276,7 +279,7 @@ impl Node {
 
     /// Whether the node has started without brokers, and its state is within `serve.outage_staleness`.
     pub async fn is_ready_in_outage(&self) -> bool {
-        let Some(max) = self.progress.outage().and_then(|outage| outage.staleness) else { return false };
+        let Some(max) = self.progress.outage().and(self.progress.outage_staleness) else { return false };
         let replicas = self.router.replicas().view();
         if !replicas.is_restored() {
             return false;

@@ -96,6 +96,11 @@ pub enum ReadError {
         "the values of one entity are too large to pass between nodes; send shorter lists, or request fewer features"
     )]
     TooLarge,
+    /// A source has a fault, and no replica has all that was served of it. This error is never sent to another node.
+    #[error(
+        "source `{name}` cannot be read, so the state of its views may be older than what was served before; see `featuregrid status`, or accept that state with `max_staleness` or a high enough serve.outage_staleness"
+    )]
+    UnreadableSource { name: String },
 }
 
 impl From<ReadRefusal> for ReadError {
@@ -281,19 +286,40 @@ impl ReadRouter {
     pub async fn read(&self, read: RoutedRead) -> Result<ReadAnswers, ReadError> {
         // The usual case: there is no outage, or every key has a serving replica in spite of it.
         let Some(outage) = self.progress.outage().filter(|_| self.lacks_serving_replica(&read)) else {
-            return self.read_from(read, ReadConsistency::Monotonic).await;
+            return match self.source_with_fault(&read) {
+                None => self.read_from(read, ReadConsistency::Monotonic).await,
+                Some(name) => Box::pin(self.read_despite_fault(read, name)).await,
+            };
         };
 
-        let no_log = || ReadError::NoLog { brokers: outage.brokers.clone() };
-        match outage.staleness {
-            Some(max) => {
-                let answers = self.read_fresh(read, max).await;
-                answers.map_err(|error| if error == ReadError::Stale { no_log() } else { error })
-            }
-            // The brokers have answered since the start, so the replica will catch up.
-            None if self.progress.rebuild.has_begun() => self.read_from(read, ReadConsistency::Monotonic).await,
-            None => Err(no_log()),
+        // The brokers have answered since the start, so the replica will catch up.
+        if self.progress.outage_staleness.is_none() && self.progress.rebuild.has_begun() {
+            return self.read_from(read, ReadConsistency::Monotonic).await;
         }
+        self.read_in_outage(read, ReadError::NoLog { brokers: outage.brokers.clone() }).await
+    }
+
+    async fn read_despite_fault(&self, read: RoutedRead, name: String) -> Result<ReadAnswers, ReadError> {
+        match self.read_from(read.clone(), ReadConsistency::Monotonic).await {
+            Err(ReadError::NoReplica) => self.read_in_outage(read, ReadError::UnreadableSource { name }).await,
+            answered => answered,
+        }
+    }
+
+    /// Reads state that is within `serve.outage_staleness`, or else fails with `refusal`.
+    async fn read_in_outage(&self, read: RoutedRead, refusal: ReadError) -> Result<ReadAnswers, ReadError> {
+        let Some(max) = self.progress.outage_staleness else { return Err(refusal) };
+        self.read_fresh(read, max).await.map_err(|error| if error == ReadError::Stale { refusal } else { error })
+    }
+
+    /// The name of a source of the read's views that cannot be read now.
+    fn source_with_fault(&self, read: &RoutedRead) -> Option<String> {
+        if !self.progress.faults.has_seen_any() {
+            return None;
+        }
+        let plan = self.plan();
+        let mut views = read.selections.iter().filter_map(|selection| plan.views.get(selection.view));
+        views.find(|view| self.progress.faults.contains(view.source)).map(|view| plan.source_of(view).name.clone())
     }
 
     fn lacks_serving_replica(&self, read: &RoutedRead) -> bool {
@@ -459,6 +485,12 @@ impl ReadRouter {
                     {
                         accepted.push(((item.entity, item.selection), row));
                     }
+                    // The replica cannot catch up, so another node must answer.
+                    ShardReadOutcome::Answered(_)
+                        if consistency.max_staleness().is_none() && self.source_with_fault(read).is_some() =>
+                    {
+                        return Err(ReadError::NoReplica);
+                    }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
                     ShardReadOutcome::TooManySteps => return Err(ReadError::TooManySteps),
                     ShardReadOutcome::NoMemory => return Err(ReadError::Overloaded),
@@ -507,12 +539,16 @@ impl ReadRouter {
         answer: ViewAnswer<'_>,
         replicas: &ReplicaView,
     ) -> bool {
-        let ReadConsistency::BoundedStaleness(max) = consistency else {
-            return replicas.serves_reads(answer.context.range);
-        };
+        let is_serving = replicas.serves_reads(answer.context.range);
+        if consistency.max_staleness().is_none() && !self.progress.faults.has_seen_any() {
+            return is_serving;
+        }
 
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);
+        let ReadConsistency::BoundedStaleness(max) = consistency else {
+            return is_serving && view.is_none_or(|view| self.progress.may_serve(view.source, answer.token));
+        };
         let staleness = view.and_then(|view| self.progress.served_staleness(&plan, view.source, answer.token));
         staleness.is_some_and(|staleness| staleness <= max)
     }

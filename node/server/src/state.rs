@@ -7,6 +7,7 @@ pub mod progress;
 pub mod rebuild;
 pub mod recovery;
 pub mod replicas;
+pub mod source_faults;
 pub mod table_lag;
 pub mod visibility;
 mod sample_demand;

@@ -12,7 +12,9 @@ use featuregrid_base::memory;
 use featuregrid_files::definition_file::DefinitionInput;
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_files::stored::control_log::read_definitions_in_force;
-use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_topics};
+use featuregrid_kafka::{
+    KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_leaders, wait_for_topics,
+};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_object_store::crashing::CrashingStore;
 use featuregrid_object_store::object::ObjectStore;
@@ -130,7 +132,7 @@ impl<'c> PreparedNode<'c> {
         let outage = match &kafka {
             Some(kafka) if waits_for_kafka => {
                 let local_plan = local_definitions.as_ref().ok().map(|start| &start.plan);
-                find_outage(config, kafka, local_plan, &store).await?
+                find_outage(kafka, local_plan, &store).await?
             }
             _ => None,
         };
@@ -144,7 +146,8 @@ impl<'c> PreparedNode<'c> {
             _ => local_definitions?,
         };
         if waits_for_kafka && let Some(kafka) = available_kafka {
-            wait_for_topics(kafka, &source_topics(&plan)).await?;
+            wait_for_topics(kafka, &new_topics(&plan, &store).await?).await?;
+            wait_for_leaders(kafka, &source_topics(&plan)).await?;
         }
 
         let data = Arc::new(DataDir::open(data_path)?);
@@ -176,6 +179,7 @@ impl<'c> PreparedNode<'c> {
             log: Arc::from(log),
             outage_policy,
             outage,
+            outage_staleness: config.outage_staleness,
             data,
             objects: Some(objects),
             ranges: config.ranges,
@@ -330,10 +334,23 @@ fn may_exist(store: &StoreSettings) -> bool {
     !matches!(&store.location, StoreLocation::Folder(path) if !path.exists())
 }
 
+/// The topics of `plan` that the cluster does not read yet. A start waits for these, because their producers may create
+/// them later. The loss of any other topic affects only its own views.
+async fn new_topics(plan: &Plan, store: &StoreSettings) -> anyhow::Result<Vec<String>> {
+    let mut topics = source_topics(plan);
+    if may_exist(store)
+        && let Some(text) = read_definitions_in_force(&*open(store).await?).await?
+        && let Ok(stored) = DefinitionSet::of_text(text, "the control log").plan()
+    {
+        let known = source_topics(&stored);
+        topics.retain(|topic| !known.contains(topic));
+    }
+    Ok(topics)
+}
+
 /// Detects a broker outage, during which the node serves from its snapshots. Returns `None` if the brokers answer, and
 /// also for a new cluster, which has nothing to serve and waits for the brokers.
 async fn find_outage(
-    config: &NodeConfig,
     kafka: &KafkaCluster,
     plan: Option<&Plan>,
     store: &StoreSettings,
@@ -347,7 +364,7 @@ async fn find_outage(
         return Ok(None);
     }
     tracing::warn!(%error, "the node starts from its snapshots, and reads the log when the brokers answer");
-    Ok(Some(LogOutage { brokers: kafka.brokers().to_owned(), staleness: config.outage_staleness }))
+    Ok(Some(LogOutage { brokers: kafka.brokers().to_owned() }))
 }
 
 /// Returns the definitions of the file. If the file is invalid or names a missing topic while other nodes are running,

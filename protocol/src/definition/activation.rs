@@ -71,7 +71,10 @@ pub(super) fn next_plan_with(
     };
 
     if let Some(request) = entry.change.erasure().cloned() {
-        let reach = plan.erasure_rules().reach(level, at, request.time);
+        let mut reach = plan.erasure_rules().reach(level, at, request.time);
+        if let ControlChange::EraseUnread { unread, .. } = &entry.change {
+            reach.unread.clone_from(unread);
+        }
         plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len(), reach });
     }
     if let ControlChange::TruncatedGenesis { newest_deleted, .. } = &entry.change {

@@ -30,6 +30,8 @@ pub struct ErasureList {
     runs: Vec<Arc<Vec<ListedDigest>>>,
     /// The cluster's format level. Unlike the level of a source, it stays the same while older records are decoded.
     pub(crate) level: FormatLevel,
+    /// The time of the latest erasure with an unread source.
+    pub(crate) unread_until: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +62,7 @@ impl ErasureList {
     /// Like [`Self::last_index`], among the erasures whose records all lie before these offsets.
     #[must_use]
     pub fn last_passed(&self, offsets: &OffsetVector) -> ControlIndex {
-        let passed = self.erasures.iter().rfind(|erasure| offsets.covers(&erasure.at));
+        let passed = self.erasures.iter().rfind(|erasure| erasure.is_passed_by(offsets));
         passed.map_or(ControlIndex(0), |erasure| erasure.index)
     }
 
@@ -113,6 +115,9 @@ impl ErasureList {
         let erasure = self.erasures.len() as u32;
         let mut run = Vec::from_iter(new.request.digests.iter().map(|&digest| ListedDigest { digest, erasure }));
         self.join_keys.extend(new.request.join_keys.iter().cloned());
+        if !new.reach.unread.is_empty() {
+            self.unread_until = Some(new.request.time);
+        }
         self.erasures.push(Arc::new(new));
 
         // Every 8th erasure merges the last seven runs, of one erasure each, into the new run. Every 64th then also

@@ -1,5 +1,5 @@
 //! What an erasure covers besides the earlier records of its keys (`docs/internals/protocols.md`, section X, rules R8
-//! and R9). The reach follows from the definitions and the format level at the activation, and is never stored.
+//! to R10). The reach follows from the entry, the definitions and the format level, and is never stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,9 @@ pub struct ErasureReach {
     /// The sources with event ids that had events dated after the erasure, each with its newest event time. The copy
     /// of such an event is not covered.
     pub events_ahead: BTreeMap<SourceId, Timestamp>,
+    /// The sources that could not be read to their ends. Their records are also erased if they were logged before the
+    /// erasure, and no step waits for their offsets.
+    pub unread: BTreeSet<SourceId>,
 }
 
 impl ErasureReach {

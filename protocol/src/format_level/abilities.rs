@@ -119,4 +119,6 @@ impl FormatLevel {
     pub const SCOPED_LOOKUP_KEYS: Self = Self::FIVE;
     /// An event for which a `where` cannot be evaluated flags the features behind it.
     pub const UNDECIDED_FILTERS: Self = Self::FIVE;
+    /// An erasure does not wait for a source that cannot be read.
+    pub const UNREAD_ERASURES: Self = Self::FIVE;
 }

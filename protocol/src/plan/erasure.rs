@@ -102,7 +102,8 @@ impl RecordKeys {
             && usize::from(log.0) < erasure.sources
             && !partition.is_import()
         {
-            return offset < erasure.at.get(partition.in_source(log));
+            let was_unread = || erasure.reach.unread.contains(&log) && time < erasure.request.time;
+            return offset < erasure.at.get(partition.in_source(log)) || was_unread();
         }
         time < erasure.request.time
     }
@@ -331,13 +332,13 @@ impl<'p> ErasureRules<'p> {
             && parts.any(|((name, _), part)| self.plan.erasures.find(name, part, &later).is_some())
     }
 
-    /// Whether a record precedes the latest erasure. A later record is never erased, whatever it contains.
+    /// Whether a record may precede an erasure. Any other record is never erased, whatever it contains.
     #[must_use]
     pub fn may_erase(self, partition: PartitionId, offset: Offset, log_timestamp: Timestamp) -> bool {
         let time = RecordKeys::deciding_time(partition, log_timestamp, None);
         let Some(source) = self.plan.source(partition.source()) else { return false };
         let Some(latest) = self.plan.erasures.all().last() else { return false };
-        source.past.keys.precedes(latest, partition, offset, time)
+        source.past.keys.precedes(latest, partition, offset, time) || Some(time) < self.plan.erasures.unread_until
     }
 
     /// A copy of this plan with a single erasure, at the next control index, which covers every record of the request's

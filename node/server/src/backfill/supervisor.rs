@@ -13,6 +13,7 @@ use featuregrid_base::background::{self, CancelOnDrop};
 use featuregrid_base::clock;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::ErrorKind;
+use featuregrid_base::log::SourceFaultKind;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
@@ -64,10 +65,15 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
         move || reader::run(&services, &history, &state)
     };
 
-    // The reader returns only after an error, which fails the backfill.
     let fail = async {
-        let result = background::run(read).await.unwrap_or_else(|panic| Err(panic.into()));
-        let why = result.err().map(|error| format!("{error:#}")).unwrap_or_default();
+        let why = tokio::select! {
+            // The reader returns only after an error.
+            result = background::run(read) => {
+                let result = result.unwrap_or_else(|panic| Err(panic.into()));
+                result.err().map(|error| format!("{error:#}")).unwrap_or_default()
+            }
+            why = lost_source(services, backfill) => why,
+        };
         tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions stay as they are");
         // Each call proposes the failure and then pauses. The entry that ends the backfill also ends this loop.
         loop {
@@ -83,6 +89,24 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
     };
 
     tokio::join!(fail, switch, publish_progress(backfills, backfill, &state));
+}
+
+/// Resolves when the backfill needs a halted partition or a deleted topic. It could not end then, and would keep all
+/// other changes waiting.
+async fn lost_source(services: &NodeServices, backfill: &BackfillPlan) -> String {
+    let NodeServices { progress, .. } = services;
+    let sources = &backfill.target.sources;
+    loop {
+        for source in sources.ids().filter(|source| backfill.reads(*source)) {
+            let halted = progress.partitions_of(source).into_iter().find_map(|partition| progress.halted(partition));
+            let fault = progress.faults.of(sources.root_source(source));
+            let deleted = fault.filter(|fault| fault.kind == SourceFaultKind::MissingTopic).map(|fault| fault.why);
+            if let Some(why) = halted.or(deleted) {
+                return format!("`{}` cannot be read: {why}", sources[source].name);
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 /// Proposes the switch if this node is the coordinator and all nodes are complete.

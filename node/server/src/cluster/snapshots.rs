@@ -31,7 +31,7 @@ use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};
 use featuregrid_protocol::limits::SNAPSHOT_SCANS_MAX;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
-use featuregrid_protocol::position::all_offsets;
+use featuregrid_protocol::position::{PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
@@ -296,6 +296,17 @@ impl SnapshotContext {
         }
     }
 
+    /// Whether a range is behind the snapshot of another in a blocked partition. It cannot catch up, and so never
+    /// advances together with the other idle ranges.
+    fn is_left_behind(&self, positions: &PartitionPositions) -> bool {
+        let mut blocked = self.progress.partitions();
+        blocked.retain(|partition| self.progress.is_blocked(*partition));
+        blocked.iter().any(|partition| {
+            let next_in = |positions: &PartitionPositions| positions.get(partition).map_or(0, |position| position.next);
+            self.ownership.owned().all().values().any(|manifest| next_in(&manifest.positions) > next_in(positions))
+        })
+    }
+
     /// Makes one attempt: scans, encodes and commits the range, unless it is idle.
     async fn snapshot_range(&self, range: RangeId) -> Result<AttemptOutcome, SnapshotAttemptError> {
         let Some(manifest) = self.ownership.owned().of(range) else {
@@ -307,7 +318,7 @@ impl SnapshotContext {
         let plan = self.router.plans.latest();
         // Parts that were inherited in a split, or may contain an erased key, are replaced even without new rows.
         let may_idle = !self.is_record_full.load(Ordering::Relaxed) && !must_replace_parts(&manifest, &plan);
-        if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
+        if may_idle && changed.is_some_and(|changed| !changed.has_rows && !self.is_left_behind(&changed.positions)) {
             return Ok(AttemptOutcome::Idle);
         }
 

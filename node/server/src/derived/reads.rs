@@ -154,7 +154,7 @@ fn awaited_ends(
     start_offset: impl Fn(PartitionId) -> Offset,
 ) -> Result<OffsetVector, ClassifiedError> {
     ends.0.retain(|partition, end| partition.source() == source && *end > start_offset(*partition));
-    // A halted partition is sampled with the end `Offset::MAX`.
+    // A blocked partition is sampled with the end `Offset::MAX`.
     if ends.0.values().any(|end| *end == Offset::MAX) { Err(unknown_ends()) } else { Ok(ends) }
 }
 
@@ -221,6 +221,7 @@ fn classify(view: &str, error: &ReadError) -> ClassifiedError {
         | ReadError::NoReplica
         | ReadError::Redefined
         | ReadError::NoLog { .. }
+        | ReadError::UnreadableSource { .. }
         | ReadError::Overloaded => ClassifiedError::unavailable(unreadable),
     }
 }

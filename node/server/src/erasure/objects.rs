@@ -53,9 +53,14 @@ pub(super) async fn obstacle(services: &NodeServices, erasure: &Erasure) -> Opti
     checks.await.err().map(|error| error.to_string())
 }
 
-/// The activation offsets of the partitions that have records before them.
+/// The activation offsets of the partitions that have records before them. A source that was unread at this erasure or
+/// at a later one is left out.
 fn ends(services: &NodeServices, erasure: &Erasure) -> impl Iterator<Item = (PartitionId, Offset)> {
-    let all = services.progress.partitions().into_iter().map(|partition| (partition, erasure.at.get(partition)));
+    let mut partitions = services.progress.partitions();
+    for later in services.plans.latest().erasures.all().iter().filter(|later| later.index >= erasure.index) {
+        partitions.retain(|partition| later.awaits(*partition));
+    }
+    let all = partitions.into_iter().map(|partition| (partition, erasure.at.get(partition)));
     all.filter(|(partition, end)| services.progress.start_offset(*partition) < *end)
 }
 

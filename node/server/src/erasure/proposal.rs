@@ -16,6 +16,7 @@ use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::erasure::{ErasureKey, ErasureSalt};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -23,6 +24,7 @@ use tokio::time::timeout_at;
 
 use super::ErasureService;
 use super::checks::check_keys;
+use super::unread::ErasedLogs;
 use crate::cluster::ownership::ApplyError;
 use crate::services::NodeServices;
 
@@ -84,13 +86,15 @@ async fn activate(
     deadline: Instant,
 ) -> Result<ControlIndex, AttemptError> {
     let ErasureService { services, tables, proposals, .. } = erasures;
-    await_ingest(services, &services.all_log_ends().await.map_err(ClassifiedError::from)?, deadline).await?;
+    let logs = ErasedLogs::now(services)?;
+    let ends = services.ends_of(logs.awaited.clone()).await.map_err(ClassifiedError::from)?;
+    await_ingest(services, &ends, deadline).await?;
     let _permit = timeout_at(deadline.into(), proposals.acquire()).await.map_err(|_| other_change())?;
 
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
         let plan = after_repairs(services, deadline).await?;
-        let error = match attempt(erasures, &plan, &check_keys(&plan, keys)?.keys, deadline).await {
+        let error = match attempt(erasures, &plan, &check_keys(&plan, keys)?.keys, &logs, deadline).await {
             Ok(index) => return Ok(index),
             // The entry may still be activated, so the loaders stay held.
             Err(undecided @ AttemptError::Undecided(_)) => return Err(undecided),
@@ -121,6 +125,7 @@ async fn attempt(
     erasures: &ErasureService,
     plan: &Plan,
     keys: &[ErasureKey],
+    logs: &ErasedLogs,
     deadline: Instant,
 ) -> Result<ControlIndex, AttemptError> {
     let ErasureService { services, tables, .. } = erasures;
@@ -130,8 +135,8 @@ async fn attempt(
     let ends = OffsetVector(ends.collect());
     await_ingest(services, &ends, deadline).await?;
 
-    let change =
-        ControlChange::Erase { definitions: services.plans.text(plan.index).to_string(), request: request.into() };
+    let unread = logs.unread(plan, &request.join_keys);
+    let change = ControlChange::erase(services.plans.text(plan.index).to_string(), request, unread);
     services.activate(&change, plan.revision(), deadline.into()).await.map(|applied| applied.index).map_err(|error| {
         match error {
             ApplyError::Superseded | ApplyError::Refused(_) => other_change().into(),
@@ -160,9 +165,13 @@ async fn await_ingest(services: &NodeServices, ends: &OffsetVector, deadline: In
         return Ok(());
     }
 
-    Err(match services.progress.any_halted() {
-        Some(_) => ClassifiedError::refused("a partition is halted before its end; see `featuregrid status`"),
-        None => ClassifiedError::unavailable(
+    let is_halted = ends.0.keys().any(|partition| services.progress.halted(*partition).is_some());
+    Err(match is_halted {
+        true if services.plans.format_level() < FormatLevel::UNREAD_ERASURES => ClassifiedError::refused(
+            "a partition is halted before its end; see `featuregrid status`, or run `featuregrid upgrade`, after which an erasure skips it",
+        ),
+        true => ClassifiedError::refused("a partition is halted before its end; see `featuregrid status`"),
+        false => ClassifiedError::unavailable(
             "the cluster has not read its logs to the end; see `featuregrid status`, or use a longer timeout",
         ),
     })

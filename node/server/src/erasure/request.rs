@@ -14,6 +14,7 @@ use tokio::time::timeout_at;
 
 use super::checks::{check_keys, require_level};
 use super::proposal::{erase_once, has_broken_hold};
+use super::unread::ErasedLogs;
 use super::{ErasureService, unknown_keys};
 use crate::tables::unplaced_rows::UnplacedRows;
 
@@ -58,6 +59,7 @@ impl ErasureService {
             warnings: [
                 checked.warnings,
                 unknown,
+                ErasedLogs::now(&self.services)?.warnings(&plan, &join_keys),
                 shared_record_warnings(&plan, &join_keys),
                 before_image_warnings(&plan, &join_keys),
                 unplaced.erasure_warnings(&join_keys),

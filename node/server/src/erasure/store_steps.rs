@@ -212,7 +212,7 @@ async fn next_as_coordinator(
 /// The latest erasure whose offsets all snapshots have reached.
 fn last_durable(services: &NodeServices) -> Option<Arc<Erasure>> {
     let durable = services.durable()?;
-    services.plans.latest().erasures.all().iter().rfind(|erasure| durable.covers(&erasure.at)).cloned()
+    services.plans.latest().erasures.all().iter().rfind(|erasure| erasure.is_passed_by(&durable)).cloned()
 }
 
 /// The latest erasure, up to `limit`, that has been applied to the snapshot parts of all ranges. Returns `None` unless

@@ -52,7 +52,7 @@ async fn count_unknown(services: &NodeServices, plan: &Plan, keys: &[ErasureKey]
         return None;
     }
 
-    let ends = services.all_log_ends().await.ok()?;
+    let ends = services.readable_ends().await.ok()?;
     // A value above the length limit cannot have an entity, so it counts as unknown without a read.
     let mut unknown = Vec::from_iter(keys.iter().filter(|key| key.value.len() <= KEY_PART_BYTES_MAX).map(entity));
     let too_long = keys.len() - unknown.len();

@@ -396,7 +396,13 @@ impl WriterThread<'_> {
             }
         }
 
-        let of_logs = covered.sources.values().map(|source| source.complete_until).min().flatten();
+        // `complete` does not wait for a source that cannot be read.
+        let is_blocked = |source| progress.partitions_of(source).into_iter().any(|part| progress.is_blocked(part));
+        let is_readable = |name: &str| {
+            plan.sources.id_of(name).is_some_and(|id| !is_blocked(id) && !is_blocked(plan.sources.root_source(id)))
+        };
+        let readable = covered.sources.iter().filter(|(name, _)| is_readable(name));
+        let of_logs = readable.map(|(_, source)| source.complete_until).min().unwrap_or(Some(clock::wall()));
         let of_topics = topics.iter().map(|(_, time)| *time).min();
         for (source, time) in topics {
             covered.set_copied_until(source, time);
@@ -499,7 +505,7 @@ impl WriterThread<'_> {
     }
 
     fn may_write(&self, partition: PartitionId) -> bool {
-        !self.is_stopped() && self.context.ownership.is_leased() && self.context.progress.halted(partition).is_none()
+        !self.is_stopped() && self.context.ownership.is_leased() && !self.context.progress.is_blocked(partition)
     }
 
     /// Builds the file that continues the chain. Returns `None` if the node is stopping.

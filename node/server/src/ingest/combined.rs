@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::log::{
-    EventLog, LastRecords, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds,
-    TopicIdentity,
+    EventLog, LastRecords, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds, SourceFault,
+    SourceFaultKind, TopicIdentity,
 };
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::limits::SOURCES_MAX;
@@ -80,8 +80,12 @@ impl CombinedLog {
         }
     }
 
+    fn segmented(&self, source: SourceId) -> Option<&SegmentedSource> {
+        self.segmented.get(usize::from(source.0))?.get()
+    }
+
     fn segmented_source(&self, partition: PartitionId) -> Option<&SegmentedSource> {
-        self.segmented.get(usize::from(partition.source().0))?.get()
+        self.segmented(partition.source())
     }
 
     /// The segment log of `partition`, or `None` if the partition belongs to a topic.
@@ -140,6 +144,26 @@ impl EventLog for CombinedLog {
         }
         partitions.sort_unstable();
         Ok(partitions)
+    }
+
+    fn partitions_of(&self, source: SourceId) -> Result<Vec<PartitionId>, LogError> {
+        match self.segmented(source).map(|segmented| segmented.parent) {
+            None => self.topics.partitions_of(source),
+            Some(None) => Ok(vec![PartitionId::of_table(source)]),
+            Some(Some(parent)) => {
+                Ok(self.partitions_of(parent)?.into_iter().map(|partition| partition.in_source(source)).collect())
+            }
+        }
+    }
+
+    fn fault(&self, source: SourceId) -> Result<Option<SourceFault>, LogError> {
+        let Some(segmented) = self.segmented(source) else { return self.topics.fault(source) };
+        let damage = segmented.logs.lock().values().find_map(|log| log.blocking_damage());
+        Ok(damage.map(|why| SourceFault { kind: SourceFaultKind::DamagedSegment, why }))
+    }
+
+    fn expect_topic(&self, source: SourceId, id: TopicId) {
+        self.topics.expect_topic(source, id);
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {

@@ -21,6 +21,18 @@ pub fn partitions_of(log: &dyn EventLog, plan: &Plan) -> Result<Vec<PartitionId>
     Ok(log.partitions()?.into_iter().filter(|partition| plan.source(partition.source()).is_some()).collect())
 }
 
+/// The partitions of `sources`, which are asked for one by one, so that no other topic has to exist.
+pub fn partitions_of_each(
+    log: &dyn EventLog,
+    sources: impl IntoIterator<Item = SourceId>,
+) -> Result<Vec<PartitionId>, LogError> {
+    let mut partitions = Vec::new();
+    for source in sources {
+        partitions.extend(log.partitions_of(source)?);
+    }
+    Ok(partitions)
+}
+
 /// For each source that has lost records before `earliest`, a time that none of their events exceeds.
 ///
 /// The bound is the log timestamp of the first retained record, plus `max_skew`, by which an event time may be ahead of

@@ -230,7 +230,8 @@ async fn halt_expired(context: &IngestContext, partitions: &[PartitionId], posit
         };
         Some((*partition, positions.values().map(next).min()?))
     };
-    let wanted: Vec<_> = partitions.iter().filter_map(lowest).collect();
+    let readable = partitions.iter().filter(|partition| !context.progress.is_blocked(**partition));
+    let wanted: Vec<_> = readable.filter_map(lowest).collect();
 
     let log = Arc::clone(&context.log);
     let check = tokio::task::spawn_blocking(move || find_expired(&*log, &wanted));

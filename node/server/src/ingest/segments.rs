@@ -28,6 +28,8 @@ pub(super) struct SegmentReader {
     backoff: RetryBackoff,
     /// The offset of the last `LogEvent::End`, so that no end is reported twice.
     reported_end: Option<Offset>,
+    /// Held while the next segment is damaged.
+    awaited_repair: Option<Arc<String>>,
 }
 
 impl SegmentReader {
@@ -41,6 +43,7 @@ impl SegmentReader {
             backoff: RetryPolicy::OUTAGE.backoff(),
             retry_at: None,
             reported_end: None,
+            awaited_repair: None,
         }
     }
 
@@ -86,6 +89,10 @@ impl SegmentReader {
 
         self.fetching = None;
         self.retry_at = if fetched.is_ok() { None } else { Some(Instant::now() + self.backoff.next_delay()) };
+        self.awaited_repair = match &fetched {
+            Err(LogError::DamagedSegment { object, why }) => Some(self.log.await_repair(format!("{object}: {why}"))),
+            _ => None,
+        };
         self.segments = fetched?.into();
         // The log ends after `next`, but no segment contains that offset.
         if self.segments.is_empty() {

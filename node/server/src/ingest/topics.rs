@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::record::{RecordError, get_or_create};
+use featuregrid_object_store::record::{RecordError, get_or_create, get_stored};
 use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::topics::KnownTopic;
 
@@ -20,6 +20,11 @@ impl KnownTopics {
     #[must_use]
     pub fn of(store: Arc<dyn ObjectStore>) -> Self {
         Self { store, known: BTreeMap::new() }
+    }
+
+    pub async fn recorded_id(&self, name: &str) -> Result<Option<TopicId>, RecordError> {
+        let stored = get_stored::<KnownTopic>(&*self.store, &ObjectKey::Topic(name.to_owned())).await?;
+        Ok(stored.map(|topic| topic.id))
     }
 
     /// Returns the recorded id of the topic if it differs from `id`. Records `id` if the name is new.

@@ -25,7 +25,7 @@ pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, cancellation:
 /// record before a published end that is still unreadable belongs to an open transaction. Publishing one check late
 /// hides short transactions.
 fn check(log: &dyn EventLog, progress: &IngestProgress, previous: &OffsetVector) -> OffsetVector {
-    let running = progress.running_partitions();
+    let running = progress.readable_partitions();
     for partition in &running {
         progress.set_uncommitted_end(*partition, previous.get(*partition));
     }

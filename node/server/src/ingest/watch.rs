@@ -22,7 +22,8 @@ use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN,
 use featuregrid_protocol::plan::Plan;
 
 use super::context::ReaderCommand;
-use super::log_start::partitions_of;
+use super::faults::{FaultWatch, SuspectedTopics};
+use super::log_start::partitions_of_each;
 use super::reader::ReaderChannels;
 use super::start_offsets::StartOffsets;
 use super::topics::KnownTopics;
@@ -81,19 +82,20 @@ fn has_all_partitions(known: &[PartitionId], found: &[TopicIdentity]) -> bool {
     described.eq(known.iter().copied().map(Some))
 }
 
-/// Whether `known` has all partitions of the plan's sources, so that none remains to be discovered.
-fn is_discovery_complete(plan: &Plan, known: &[PartitionId], found: &[TopicIdentity]) -> bool {
+/// Whether `known` has all partitions of `sources`, so that none remains to be discovered.
+fn is_discovery_complete(plan: &Plan, sources: &[SourceId], known: &[PartitionId], found: &[TopicIdentity]) -> bool {
+    let found = Vec::from_iter(found.iter().filter(|topic| sources.contains(&topic.source)).cloned());
     // Tables and derived sources are read from segments in the object store, and all other sources from topics.
-    let of_topics: Vec<_> =
-        known.iter().copied().filter(|partition| !plan.sources.has_segments(partition.source())).collect();
-    if !has_all_partitions(&of_topics, found) || found.len() != plan.sources.event_sources().count() {
+    let (segmented, with_topic): (Vec<SourceId>, Vec<SourceId>) =
+        sources.iter().partition(|source| plan.sources.has_segments(**source));
+    let of_topics = Vec::from_iter(known.iter().copied().filter(|partition| with_topic.contains(&partition.source())));
+    if !has_all_partitions(&of_topics, &found) || found.len() != with_topic.len() {
         return false;
     }
 
     // A derived source has as many partitions as its parent (its root source), and a table has one.
     let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
-    let mut segmented = plan.sources.ids().filter(|source| plan.sources.has_segments(*source));
-    segmented.all(|source| count(source) == count(plan.sources.root_source(source)).max(1))
+    segmented.into_iter().all(|source| count(source) == count(plan.sources.root_source(source)).max(1))
 }
 
 /// The time from the beginning of one poll to that of the next.
@@ -117,6 +119,7 @@ pub struct TopicWatcher {
     pub reader_channels: ReaderChannels,
     /// How many readers there are.
     pub readers: usize,
+    pub faults: FaultWatch,
 }
 
 impl TopicWatcher {
@@ -131,21 +134,30 @@ impl TopicWatcher {
         let partitions_before = self.progress.partitions();
         // A failure is returned only at the end, because the topic ids may explain it. Report it now, since without
         // brokers the next request takes another timeout.
-        let ends = self.log.ends(&self.progress.running_partitions());
+        let ends = self.log.ends(&self.progress.readable_partitions());
         if let Err(error) = &ends {
             error.report(obstacle);
         }
 
         let found = self.log.identities()?;
-        let is_complete = is_discovery_complete(&plan, &partitions_before, &found);
+        let has_fault = |source| self.progress.faults.contains(source);
+        let is_listed = |source: &SourceId| !has_fault(*source) && !has_fault(plan.sources.root_source(*source));
+        let listed = Vec::from_iter(plan.sources.ids().filter(is_listed));
+        let is_complete = is_discovery_complete(&plan, &listed, &partitions_before, &found);
 
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
         // Listing the partitions also tells the client their leaders, which may be why it got no ends.
-        if !is_complete || ends.is_err() {
-            self.discover_partitions(&plan).await?;
+        let listing = if is_complete && ends.is_ok() { Ok(()) } else { self.discover_partitions(&listed).await };
+
+        let has_failed = ends.is_err() || listing.is_err();
+        let suspected = if has_failed { SuspectedTopics::All } else { SuspectedTopics::WithKnownFault };
+        if self.faults.update(&*self.log, &plan, &self.progress, suspected)? {
+            // The ends are those of other partitions than are readable now.
+            return Ok(());
         }
+        listing?;
 
         let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.
@@ -153,13 +165,14 @@ impl TopicWatcher {
             for (partition, end) in &ends.0 {
                 self.progress.set_log_end(*partition, *end);
             }
+            self.progress.faults.learn_ends(&ends);
             self.progress.record_ends_under(&plan, LogEndSample { at, ends });
         }
         Ok(())
     }
 
-    async fn discover_partitions(&mut self, plan: &Plan) -> Result<(), WatchError> {
-        for partition in partitions_of(&*self.log, plan)? {
+    async fn discover_partitions(&mut self, sources: &[SourceId]) -> Result<(), WatchError> {
+        for partition in partitions_of_each(&*self.log, sources.iter().copied())? {
             if self.progress.contains(partition) {
                 continue;
             }

@@ -2,18 +2,19 @@
 //! unreachable takes its partitions from the object store, and connects to the brokers in the background.
 //!
 //! The *rebuild* is the replay of the log up to the end offsets found at startup. A *halted* partition is no longer
-//! read.
+//! read. A source with a *fault*, such as a deleted topic, is left out of the rebuild.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_base::clock;
-use featuregrid_base::log::EventLog;
 use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::log::{EventLog, LogError, SourceFault, TopicIdentity};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
-use featuregrid_kafka::{KafkaCluster, check_topics, ensure_topic, wait_for_topics};
+use featuregrid_kafka::{KafkaCluster, check_topics, ensure_topic, wait_for_leaders};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::RecordError;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
@@ -23,8 +24,9 @@ use featuregrid_protocol::position::OffsetVector;
 use super::actors::ActorDependencies;
 use super::{DeadLetterTopicName, NodeStartError};
 use crate::cluster::snapshots::inventory::{InventoryError, RangeInventory, inventory};
+use crate::ingest::faults::FaultWatch;
 use crate::ingest::log_ends;
-use crate::ingest::log_start::partitions_of;
+use crate::ingest::log_start::partitions_of_each;
 use crate::ingest::start_offsets::StartOffsets;
 use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher};
@@ -55,7 +57,7 @@ impl LogOpening {
 
         let has_started_without_brokers = self.progress.outage().is_some();
         if has_started_without_brokers {
-            Ok(self.add_stored_partitions().await?)
+            Ok(self.add_stored_partitions(self.plans.latest().sources.ids()).await?)
         } else {
             self.inspect(outage_policy, &samples).await
         }
@@ -63,9 +65,9 @@ impl LogOpening {
 
     /// Registers the partitions whose start offsets are stored. Partitions are numbered consecutively, so the first one
     /// without a start offset ends its source.
-    async fn add_stored_partitions(&self) -> Result<(), RecordError> {
+    async fn add_stored_partitions(&self, sources: impl Iterator<Item = SourceId>) -> Result<(), RecordError> {
         let stored = StartOffsets::of(Arc::clone(&self.objects));
-        for source in (0..self.plans.latest().sources.len() as u16).map(SourceId) {
+        for source in sources {
             for partition in (0..).map_while(|number| PartitionId::of(source, number)) {
                 let first = match self.v0.0.get(&partition) {
                     Some(first) => Some(*first),
@@ -83,14 +85,10 @@ impl LogOpening {
         let log = Arc::clone(&self.log);
         let plan = self.plans.latest();
         let request_plan = Arc::clone(&plan);
-        let request = move || {
-            log.follow(&request_plan)?;
-            let inspected_at = clock::monotonic();
-            let (earliest_offsets, ends) = bounds(&*log, &partitions_of(&*log, &request_plan)?)?;
-            Ok((inspected_at, earliest_offsets, ends, log.identities()?))
-        };
+        let request = move || LogInspection::of(&*log, &request_plan, outage_policy);
         // The policy decides whether to wait for brokers that do not answer.
-        let (inspected_at, earliest_offsets, mut ends, topic_ids) = outage_policy.spawn_request(request).await?;
+        let LogInspection { inspected_at, earliest_offsets, mut ends, topic_ids, faults } =
+            outage_policy.spawn_request(request).await?;
 
         let stored = StartOffsets::of(Arc::clone(&self.objects));
         // A partition starts at its offset in the control log, or else at its earliest offset when a node first found
@@ -103,6 +101,7 @@ impl LogOpening {
             self.progress.add(partition, first);
         }
 
+        ends.raise(&self.start_without(&plan, &faults, outage_policy).await?);
         if self.log.is_embedded() {
             require_records(&*self.log, &plan, &ends, samples, &self.objects).await?;
         }
@@ -113,6 +112,35 @@ impl LogOpening {
         ends.0.retain(|partition, _| plan.source(partition.source()).is_some_and(|source| !source.past.is_pending));
         self.progress.rebuild.begin(self.started_at, ends);
         Ok(())
+    }
+
+    /// Registers the sources with `faults` and their derived sources from the store. Returns the ends of those derived
+    /// logs, which can still be read.
+    async fn start_without(
+        &self,
+        plan: &Plan,
+        faults: &BTreeMap<SourceId, SourceFault>,
+        outage_policy: OutagePolicy,
+    ) -> Result<OffsetVector, NodeStartError> {
+        let unlisted = Vec::from_iter(plan.sources.ids().filter(|source| !is_listed(plan, faults, *source)));
+        self.add_stored_partitions(unlisted.iter().copied()).await?;
+
+        let known_topics = KnownTopics::of(Arc::clone(&self.objects));
+        for (source, fault) in faults {
+            self.progress.set_fault(*source, Some(fault.clone()));
+            self.progress.faults.start_without_ends(*source);
+            if !plan.sources.has_segments(*source)
+                && let Some(id) = known_topics.recorded_id(&plan.sources[*source].topic).await?
+            {
+                self.log.expect_topic(*source, id);
+            }
+        }
+
+        let log = Arc::clone(&self.log);
+        let mut derived = self.progress.readable_partitions();
+        derived.retain(|partition| unlisted.contains(&partition.source()));
+        let (_, ends) = outage_policy.spawn_request(move || bounds(&*log, &derived)).await?;
+        Ok(ends)
     }
 
     /// Watches the topics, as soon as the log has answered. `kafka` and `dead_letters` are needed only after a start
@@ -134,6 +162,7 @@ impl LogOpening {
             progress: Arc::clone(&self.progress),
             reader_channels: parts.listeners.clone(),
             readers,
+            faults: FaultWatch::default(),
         };
 
         let recovery = Arc::clone(&parts.recovery);
@@ -165,7 +194,7 @@ impl LogOpening {
         );
 
         let plan = self.plans.latest();
-        wait_for_topics(kafka, &source_topics(&plan)).await?;
+        wait_for_leaders(kafka, &source_topics(&plan)).await?;
         check_topics(kafka, &plan).await?;
         if let Some(topic) = dead_letters {
             topic.create_if_missing(OutagePolicy::Wait).await?;
@@ -174,6 +203,38 @@ impl LogOpening {
         obstacle.clear();
         Ok(())
     }
+}
+
+/// What the log has answered at the start.
+struct LogInspection {
+    inspected_at: MonotonicTime,
+    earliest_offsets: OffsetVector,
+    ends: OffsetVector,
+    topic_ids: Vec<TopicIdentity>,
+    faults: BTreeMap<SourceId, SourceFault>,
+}
+
+impl LogInspection {
+    /// Blocks. Only a server starts without a source, because a command needs the whole log.
+    fn of(log: &dyn EventLog, plan: &Plan, outage_policy: OutagePolicy) -> Result<Self, LogError> {
+        log.follow(plan)?;
+        let inspected_at = clock::monotonic();
+        let mut faults = BTreeMap::new();
+        if outage_policy == OutagePolicy::Wait {
+            for source in plan.sources.ids() {
+                faults.extend(log.fault(source)?.map(|fault| (source, fault)));
+            }
+        }
+
+        let listed = plan.sources.ids().filter(|source| is_listed(plan, &faults, *source));
+        let (earliest_offsets, ends) = bounds(log, &partitions_of_each(log, listed)?)?;
+        Ok(Self { inspected_at, earliest_offsets, ends, topic_ids: log.identities()?, faults })
+    }
+}
+
+/// Whether the log can list the partitions of a source. A derived source has those of its parent.
+fn is_listed(plan: &Plan, faults: &BTreeMap<SourceId, SourceFault>, source: SourceId) -> bool {
+    !faults.contains_key(&source) && !faults.contains_key(&plan.sources.root_source(source))
 }
 
 #[must_use]

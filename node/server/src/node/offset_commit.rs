@@ -32,8 +32,8 @@ pub async fn commit_durable_offsets(node: &Node) {
 
         let Some(mut durable) = node.durable() else { continue };
         node.sinks.limit_to_delivered(&mut durable).await;
-        // Offsets of a partition that has halted may be those of another topic by now.
-        durable.0.retain(|partition, _| node.progress.halted(*partition).is_none());
+        // Offsets of a blocked partition may be those of another topic by now.
+        durable.0.retain(|partition, _| !node.progress.is_blocked(*partition));
         if durable.0.is_empty() || (durable == committed && committed_at.elapsed() < REPEAT_INTERVAL) {
             obstacle.clear();
             continue;

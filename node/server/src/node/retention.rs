@@ -93,7 +93,7 @@ impl RetentionTask {
         let Self { services, dead_letters, dead_letter_file, .. } = self.clone();
         let delete = move |is_cancelled: &AtomicBool| {
             let mut earliest = BTreeMap::new();
-            for partition in services.log.partitions()? {
+            for partition in services.progress.readable_partitions() {
                 earliest.insert(partition, services.log.bounds(partition)?.earliest);
             }
             dead_letter_file.delete_unused_marks(earliest, &*dead_letters, is_cancelled)

@@ -6,7 +6,6 @@
 //! The *event history* is a copy of the events in the object store. Tables and derived sources have no topic that nodes
 //! read directly. Instead, their records are in *segment logs*, which are in the object store too.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::StoredControlLog;
@@ -112,7 +111,9 @@ impl Node {
         // commands for the replicas wait in the channel until `start_replicas` runs below.
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
-        let progress = Arc::new(IngestProgress::of_node(Arc::clone(&segment_logs.first_loads), settings.outage.take()));
+        let first_loads = Arc::clone(&segment_logs.first_loads);
+        let progress =
+            Arc::new(IngestProgress::of_node(first_loads, settings.outage.take(), settings.outage_staleness));
         let (started, ownership_task) =
             acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_control_log).await?;
         if let Some(members) = &settings.cluster_members {
@@ -337,7 +338,6 @@ async fn acquire_lease(
     replica_commands: mpsc::Sender<ReplicaCommand>,
     stored_log: Option<StoredControlLog>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
-    let is_existing_cluster = stored_log.is_some();
     let cluster_members = settings.cluster_members.as_ref();
     // Which topics to open depends on a plan, which only the ownership task will know. So the task gets two callbacks
     // that ask the log: for its earliest offsets, and for the newest events that it has deleted.
@@ -358,10 +358,6 @@ async fn acquire_lease(
             outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
         }),
         newest_deleted: Arc::new(move |plan, earliest| {
-            // Only a new cluster records which events its topics have already deleted.
-            if is_existing_cluster {
-                return Ok(BTreeMap::new());
-            }
             let mut newest = newest_lost_rows(&tables, plan, plan.sources.ids());
             if earliest.0.values().any(|first| *first > 0) {
                 let log = open_for_deleted(plan)?;

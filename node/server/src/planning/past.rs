@@ -121,16 +121,13 @@ impl<'c> PastEvents<'c> {
         from: Timestamp,
         allow_gap: bool,
     ) -> Result<BTreeMap<PartitionId, FoundPartition>, ClassifiedError> {
+        let readable = self.services.require_readable(&self.services.plans.latest(), id);
+        readable.map_err(|error| error.context("a backfill cannot end while a partition is halted or unreadable"))?;
+
         let source_history = self.history_of(&source.name).await?;
         let mut damaged = source_history.damaged.first().cloned();
         let mut found = BTreeMap::new();
         for (partition, log) in self.retained_logs(id, source).await? {
-            if let Some(why) = self.services.progress.halted(partition) {
-                return Err(ClassifiedError::damaged(format!(
-                    "a backfill cannot end while a partition is halted: {why}"
-                )));
-            }
-
             // The events just before `from` are read too, because their ids can make later events duplicates. Ids
             // expire by the partition's own maximum event time, so count back from that if it is earlier than `from`.
             let skip_before = from.min(self.max(partition)) - source.id_retention();

@@ -44,7 +44,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::ChangePlanner;
 use super::past::PastEvents;
-use crate::ingest::log_start::{newest_deleted, newest_lost_rows, partitions_of};
+use crate::ingest::log_start::{newest_deleted, newest_lost_rows, partitions_of_each};
 use crate::services::NodeServices;
 
 #[derive(Clone, Debug, Default)]
@@ -434,10 +434,7 @@ impl<'a> BackfillDraft<'a> {
         let inspect = move || {
             let log = open_log(&plan)?;
             let [mut earliest, mut ends] = [OffsetVector::default(), OffsetVector::default()];
-            for partition in partitions_of(&*log, &plan)?
-                .into_iter()
-                .filter(|partition| usize::from(partition.source().0) >= known_count)
-            {
+            for partition in partitions_of_each(&*log, plan.sources.ids().skip(known_count))? {
                 let bounds = log.bounds(partition)?;
                 earliest.0.insert(partition, bounds.earliest);
                 ends.0.insert(partition, bounds.end);

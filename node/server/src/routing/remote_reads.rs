@@ -151,12 +151,21 @@ pub(super) fn holders(replicas: &ReplicaView, remote_reads: &Arc<dyn RemoteReads
     if replicas.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
 }
 
+/// Whether a read uses the replicas that this node serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LocalReplicas {
+    Preferred,
+    /// They may lack records of a source with a fault.
+    Avoided,
+}
+
 /// Groups the rows of a read by the nodes to ask. The rows under the empty list are read locally.
 fn rows_by_nodes(
     remote_reads: &Arc<dyn RemoteReads>,
     replicas: &ReplicaView,
     read: &RoutedRead,
     consistency: ReadConsistency,
+    local: LocalReplicas,
 ) -> BTreeMap<Vec<NodeId>, Vec<usize>> {
     let mut by_range: Vec<(RangeId, usize)> = read
         .entities
@@ -170,7 +179,10 @@ fn rows_by_nodes(
     let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
     for rows in by_range.chunk_by(|(range, _), (next_range, _)| range == next_range) {
         let (range, _) = rows[0];
-        let mut nodes = holders(replicas, remote_reads, range);
+        let mut nodes = match local {
+            LocalReplicas::Preferred => holders(replicas, remote_reads, range),
+            LocalReplicas::Avoided => remote_reads.holders(range),
+        };
         // A read that tolerates staleness can also use a remote replica that does not serve yet.
         if nodes.is_empty() && tolerates_staleness && replicas.state(range) == ReplicaState::Absent {
             nodes = remote_reads.placed(range);
@@ -207,16 +219,26 @@ impl ReadRouter {
         read: &RoutedRead,
         consistency: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
+        let has_fault = || consistency.max_staleness().is_none() && self.source_with_fault(read).is_some();
+        let mut local = LocalReplicas::Preferred;
         loop {
             // Subscribe before the attempt, so that no change during it is missed.
             let heartbeat = remote_reads.next_heartbeat();
             let replicas = self.replicas.view();
             let attempt = tokio::select! {
                 biased;
-                attempt = self.try_read_distributed(remote_reads, &replicas, read, consistency) => attempt,
+                attempt = self.try_read_distributed(remote_reads, &replicas, read, consistency, local) => attempt,
                 never = suspend_when_slow(read) => match never {},
             };
             match attempt {
+                // Other nodes may have read further before the fault. If not, waiting does not help.
+                Err(ReadError::NoReplica) if has_fault() => match local {
+                    LocalReplicas::Preferred => {
+                        local = LocalReplicas::Avoided;
+                        continue;
+                    }
+                    LocalReplicas::Avoided => return Err(ReadError::NoReplica),
+                },
                 Err(ReadError::NoReplica) => {}
                 // An internal read has no client that would retry it.
                 Err(ReadError::Overloaded) if read.ticket.is_none() => {}
@@ -239,8 +261,9 @@ impl ReadRouter {
         replicas: &ReplicaView,
         read: &RoutedRead,
         consistency: ReadConsistency,
+        local: LocalReplicas,
     ) -> Result<ReadAnswers, ReadError> {
-        let mut groups = rows_by_nodes(remote_reads, replicas, read, consistency);
+        let mut groups = rows_by_nodes(remote_reads, replicas, read, consistency, local);
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
 
         // Size the requests so that each message, and all awaited replies together, stay within their limits.

@@ -252,12 +252,10 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::GetDigestResponse>, Status> {
         let deadline = unbounded_deadline(&request);
         if request.into_inner().at_log_end {
-            let ends = self.node.all_log_ends().await.map_err(ClassifiedError::from)?;
+            let ends = self.node.readable_ends().await.map_err(ClassifiedError::from)?;
             let reached = self.node.reaches(&ends, deadline).await;
             // If the topic was re-created, the offsets that were reached are those of a different log.
-            if let Some(why) = self.node.progress.any_halted() {
-                return Err(ClassifiedError::damaged(why).into());
-            }
+            self.node.require_all_readable()?;
             if !reached {
                 return Err(read_status(ReadError::Behind));
             }
@@ -272,23 +270,25 @@ impl Admin for AdminService {
         }))
     }
 
-    /// Waits until the snapshots, or with `history` the event history, cover the present end of the log.
+    /// Waits until the snapshots, or with `history` the event history, cover the present end of the log. If a source
+    /// cannot be read, the call completes the others, and then fails with its name.
     async fn wait_durable(
         &self,
         request: Request<v1::WaitDurableRequest>,
     ) -> Result<Response<v1::WaitDurableResponse>, Status> {
         let deadline = unbounded_deadline(&request);
-        let ends = self.node.all_log_ends().await.map_err(ClassifiedError::from)?;
+        let ends = self.node.readable_ends().await.map_err(ClassifiedError::from)?;
         // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
-        if let Some(why) =
-            CallerRights::of(request.extensions(), &self.node.router.plan(), SEEING).halt_reason(&self.node)
-        {
-            return Err(ClassifiedError::damaged(why).into());
+        let require_readable =
+            || CallerRights::of(request.extensions(), &self.node.router.plan(), SEEING).require_readable(&self.node);
+        if !reached {
+            require_readable()?;
         }
 
         if request.get_ref().history {
             write_history(&self.node, deadline).await?;
+            require_readable()?;
             return Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }));
         }
 
@@ -299,6 +299,7 @@ impl Admin for AdminService {
                 "some snapshots were not written in time; the oldest is {age} s old; wait longer, or check the object store (`featuregrid status`)"
             )));
         }
+        require_readable()?;
         Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }))
     }
 

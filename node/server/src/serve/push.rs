@@ -219,7 +219,7 @@ fn read_failure_status(error: ReadError) -> Status {
         ReadError::Rebuilding => "the node is still rebuilding its state from the log".to_owned(),
         ReadError::NoReplica | ReadError::Overloaded => "no node that holds its key answers".to_owned(),
         ReadError::NoLog { .. } => "the node cannot read the log".to_owned(),
-        ReadError::Loading { .. } => error.to_string(),
+        ReadError::Loading { .. } | ReadError::UnreadableSource { .. } => error.to_string(),
     };
     Status::new(read_status(error).code(), why)
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use axum::http::Extensions;
 use featuregrid_access::{AccessRole, CallerIdentity};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::plan::{ObjectKind, ObjectScope, Plan, ServiceResult};
 use tonic::Status;
 
@@ -139,6 +140,14 @@ impl<'p> CallerRights<'p> {
         node.progress
             .any_halted()
             .map(|why| if self.is_limited() { format!("a partition is halted; {WITHHELD}") } else { why })
+    }
+
+    /// Fails if a partition is halted or a source has a fault.
+    pub(super) fn require_readable(&self, node: &Node) -> Result<(), ClassifiedError> {
+        node.require_all_readable().map_err(|error| match self.is_limited() {
+            true => error.map_message(|_| format!("a partition is halted or cannot be read; {WITHHELD}")),
+            false => error,
+        })
     }
 
     /// The served plan, and the target plan of a running backfill.

@@ -135,9 +135,11 @@ pub(super) fn outcome<T>(answer: &Result<T, Status>) -> RequestOutcome {
 pub(super) fn read_status(error: ReadError) -> Status {
     match error {
         ReadError::Behind | ReadError::Stale => Status::deadline_exceeded(error.to_string()),
-        ReadError::Rebuilding | ReadError::NoReplica | ReadError::Loading { .. } | ReadError::NoLog { .. } => {
-            Status::unavailable(error.to_string())
-        }
+        ReadError::Rebuilding
+        | ReadError::NoReplica
+        | ReadError::Loading { .. }
+        | ReadError::NoLog { .. }
+        | ReadError::UnreadableSource { .. } => Status::unavailable(error.to_string()),
         ReadError::Overloaded => ReadRefusal::overloaded(error.to_string(), "peer"),
         ReadError::TooManySteps | ReadError::TooLarge => Status::invalid_argument(error.to_string()),
         ReadError::Redefined => Status::aborted(error.to_string()),

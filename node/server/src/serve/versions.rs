@@ -144,7 +144,7 @@ fn public_entry(mut entry: ControlEntry) -> ControlEntry {
     match &mut entry.change {
         // `to_string` omits the part of the reason that quotes input records.
         ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } => *why = why.to_string().into(),
-        ControlChange::Erase { request, .. } => {
+        ControlChange::Erase { request, .. } | ControlChange::EraseUnread { request, .. } => {
             request.digests.clear();
             request.salt = ErasureSalt::default();
         }

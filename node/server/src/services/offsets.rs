@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
-use featuregrid_base::log::{EventLog, LogError};
+use featuregrid_base::log::{EventLog, LogError, SourceFaultKind};
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::tasks;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 
 use super::NodeServices;
@@ -33,13 +35,42 @@ impl NodeServices {
         bounds(&*self.log, &self.partitions()).map(|(_, ends)| ends)
     }
 
-    /// The end offsets of the log. A derived source gets those of its parent, which it will reach. The request runs on
-    /// another thread, because it blocks while the brokers are unreachable.
-    pub(crate) async fn all_log_ends(&self) -> Result<OffsetVector, LogError> {
+    /// The end offsets of `partitions`. A derived source gets those of its parent, which it will reach. The request
+    /// runs on another thread, because it blocks while the brokers are unreachable.
+    pub(crate) async fn ends_of(&self, partitions: Vec<PartitionId>) -> Result<OffsetVector, LogError> {
         let log = Arc::clone(&self.log);
-        let partitions = self.partitions();
-        let (_, ends) = OutagePolicy::Fail.spawn_request(move || bounds(&*log, &partitions)).await?;
-        Ok(self.plans.latest().derivations().with_derived_ends(ends))
+        let asked = partitions.clone();
+        let (_, ends) = OutagePolicy::Fail.spawn_request(move || bounds(&*log, &asked)).await?;
+        let mut ends = self.plans.latest().derivations().with_derived_ends(ends);
+        ends.0.retain(|partition, _| partitions.contains(partition) || !self.progress.contains(*partition));
+        Ok(ends)
+    }
+
+    /// The end offsets of the partitions that are not blocked.
+    pub(crate) async fn readable_ends(&self) -> Result<OffsetVector, LogError> {
+        self.ends_of(self.progress.readable_partitions()).await
+    }
+
+    /// Fails if a partition of the source has halted, or if the source has a fault.
+    pub(crate) fn require_readable(&self, plan: &Plan, source: SourceId) -> Result<(), ClassifiedError> {
+        let partitions = self.progress.partitions_of(source);
+        if let Some(why) = partitions.into_iter().find_map(|partition| self.progress.halted(partition)) {
+            return Err(ClassifiedError::damaged(why));
+        }
+
+        let (Some(fault), Some(source)) = (self.progress.faults.of(source), plan.source(source)) else { return Ok(()) };
+        let message = format!("{} `{}` cannot be read: {fault}; {}", source.noun(), source.name, fault.help());
+        Err(match fault.kind {
+            SourceFaultKind::MissingTopic | SourceFaultKind::Denied => ClassifiedError::refused(message),
+            SourceFaultKind::NoLeader => ClassifiedError::unavailable(message),
+            SourceFaultKind::DamagedSegment => ClassifiedError::damaged(message),
+        })
+    }
+
+    /// Like [`Self::require_readable`], for all sources.
+    pub(crate) fn require_all_readable(&self) -> Result<(), ClassifiedError> {
+        let plan = self.plans.latest();
+        plan.sources.ids().try_for_each(|source| self.require_readable(&plan, source))
     }
 
     /// Partitions of all sources found so far, ascending.
@@ -48,8 +79,8 @@ impl NodeServices {
         self.progress.partitions()
     }
 
-    /// Waits until every range has reached `offsets`. Returns `false` at the deadline, or as soon as a partition halts
-    /// or recovery fails.
+    /// Waits until every range has reached `offsets`. Returns `false` at the deadline, or as soon as recovery fails or a
+    /// partition halts before its offset.
     pub async fn reaches(&self, offsets: &OffsetVector, deadline: Instant) -> bool {
         let reached = async {
             let mut target = offsets.clone();
@@ -70,13 +101,26 @@ impl NodeServices {
 
         tokio::select! {
             () = reached => return true,
-            () = self.progress.first_halt() => {}
+            () = self.halts_before(offsets) => {}
             _ = self.recovery.failure.wait() => {}
             _ = tasks::fatal_failure() => return false,
             () = tokio::time::sleep_until(deadline.into()) => {}
         }
         // The wait was cut short, but the offsets may have been reached nevertheless.
         self.recovery.failure.get().is_none() && !self.is_behind(offsets).await
+    }
+
+    /// Resolves when a partition has halted in which some range has not reached `offsets`.
+    async fn halts_before(&self, offsets: &OffsetVector) {
+        loop {
+            let stopped = self.progress.rebuild.stopped.notified();
+            let mut of_halted = offsets.clone();
+            of_halted.0.retain(|partition, _| self.progress.halted(*partition).is_some());
+            if !of_halted.0.is_empty() && self.is_behind(&of_halted).await {
+                return;
+            }
+            stopped.await;
+        }
     }
 
     /// Whether some range has not reached `offsets` or is not restored yet.

@@ -94,7 +94,7 @@ impl TableWaits {
         // The load also serves all other events that are known to be in the log by now.
         let mut arrived = events.clone();
         if let Some(sample) = progress.last_log_end_sample() {
-            arrived.raise(&sample.ends);
+            arrived.raise(&sample.known_ends());
         }
         let timeout = if last_load.has_failed { RETRY_WAIT_MAX } else { WAIT_MAX };
         let loaded = self.tables.catch_up(table.source, Instant::now() + timeout).await;

@@ -273,16 +273,18 @@ fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTree
     // state. Until then the derived log cannot grow, and its actual end is used.
     let cannot_grow =
         |partition: PartitionId| plan.sources.is_derived(partition.source()) && !progress.rebuild.has_ended();
+    // Nothing is known about the time that a source with a fault has reached, so its intervals stay open.
+    let is_unread = |partition| sample.as_ref().is_some_and(|sample| sample.known_end(partition).is_none());
     let describe = |partition| SourcePartition {
         // An event has the same id in a derived source as in its parent.
         topic: log.topic(plan.sources.root_partition(partition)),
         start: progress.start_offset(partition),
         end: match &sample {
-            Some(_) if cannot_grow(partition) => progress.log_end(partition),
+            Some(_) if cannot_grow(partition) || is_unread(partition) => progress.log_end(partition),
             Some(sample) => sample.ends.get(partition),
             None => 0,
         },
-        sampled_at,
+        sampled_at: if is_unread(partition) { Timestamp::MIN } else { sampled_at },
         is_halted: progress.halted(partition).is_some(),
     };
     progress.partitions().into_iter().map(|partition| (partition, describe(partition))).collect()

@@ -1,6 +1,7 @@
 //! Ingest progress per partition, for status, waiting and metrics.
 //!
 //! A *frame* is a batch of decoded rows from one partition. A partition *halts* after an error that retries cannot fix.
+//! It is *blocked* if it has halted, or if its source has a *fault* such as a missing topic.
 //! The log's end offsets are *sampled* periodically, and the samples tell how stale a state is.
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::tables::LoaderLag;
 use featuregrid_archive::segments::FirstLoads;
 use featuregrid_base::clock;
+use featuregrid_base::log::SourceFault;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
@@ -22,6 +24,7 @@ use tokio::sync::Notify;
 use super::outage::LogOutage;
 use super::rebuild::RebuildProgress;
 use super::sample_demand::SampleDemand;
+use super::source_faults::SourceFaults;
 use super::table_lag::TableLag;
 
 #[derive(Debug, Default)]
@@ -39,6 +42,10 @@ pub struct IngestProgress {
     pub first_loads: Arc<FirstLoads>,
     /// The lag of each table that is loaded from a topic.
     pub table_lags: RwLock<BTreeMap<SourceId, Arc<TableLag>>>,
+    pub faults: SourceFaults,
+    /// `serve.outage_staleness`: the `max_staleness` of reads that have none, for views whose log has been unreadable
+    /// since the start.
+    pub outage_staleness: Option<Span>,
     /// Set if the node has started without brokers.
     outage: Option<LogOutage>,
     /// Whether any partition has halted.
@@ -92,8 +99,8 @@ impl IngestProgress {
 
     /// Creates the progress of a starting node, which has no partitions yet.
     #[must_use]
-    pub fn of_node(first_loads: Arc<FirstLoads>, outage: Option<LogOutage>) -> Self {
-        Self { first_loads, outage, ..Self::default() }
+    pub fn of_node(first_loads: Arc<FirstLoads>, outage: Option<LogOutage>, outage_staleness: Option<Span>) -> Self {
+        Self { first_loads, outage, outage_staleness, ..Self::default() }
     }
 
     /// The broker outage during which the node started, if any. `None` after the initial replay has ended.
@@ -139,6 +146,37 @@ impl IngestProgress {
             .collect()
     }
 
+    /// The partitions that are not blocked, ascending.
+    #[must_use]
+    pub fn readable_partitions(&self) -> Vec<PartitionId> {
+        let mut partitions = self.running_partitions();
+        partitions.retain(|partition| !self.faults.contains(partition.source()));
+        partitions
+    }
+
+    #[must_use]
+    pub fn is_blocked(&self, partition: PartitionId) -> bool {
+        self.faults.contains(partition.source()) || self.halted(partition).is_some()
+    }
+
+    /// Records the fault of a source, or its end. Returns whether that is news.
+    pub fn set_fault(&self, source: SourceId, fault: Option<SourceFault>) -> bool {
+        let has_changed = self.faults.set(source, fault);
+        if has_changed {
+            self.rebuild.stopped.notify_waiters();
+        }
+        has_changed
+    }
+
+    /// Whether a serving replica at `reached` may answer a read of `source` that has no `max_staleness`.
+    #[inline]
+    #[must_use]
+    pub fn may_serve(&self, source: SourceId, reached: &OffsetVector) -> bool {
+        let start_of = |partition| self.halted(partition).is_none().then(|| self.start_offset(partition));
+        !self.faults.has_seen_any()
+            || self.faults.is_above_floor(source, &self.partitions_of(source), reached, start_of)
+    }
+
     /// The discovery index of a partition.
     #[must_use]
     pub fn discovery_index(&self, partition: PartitionId) -> Option<usize> {
@@ -182,7 +220,7 @@ impl IngestProgress {
         self.known.read().partitions.get(&partition).cloned()
     }
 
-    /// Records a sample of log ends, after the topic ids were verified. Halted partitions get an unreachable end, so
+    /// Records a sample of log ends, after the topic ids were verified. Blocked partitions get an unreachable end, so
     /// that no state counts as up to date with them.
     pub fn record_log_ends(&self, mut sample: LogEndSample) {
         sample.ends.0.extend(self.unreachable_ends());
@@ -194,23 +232,20 @@ impl IngestProgress {
     /// derived source gets the ends of its parent, against which its staleness is measured
     /// (`docs/internals/protocols.md`, section L, rule R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
-        // Mark halted partitions first, so that derived sources inherit the unreachable end of a halted parent.
+        // Mark blocked partitions first, so that derived sources inherit the unreachable end of their parent.
         ends.0.extend(self.unreachable_ends());
         ends.0.retain(|partition, _| !plan.derivations().is_removed_derived(partition.source()));
         self.record_log_ends(LogEndSample { at, ends: plan.derivations().with_derived_ends(ends) });
     }
 
     fn unreachable_ends(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
-        let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
-        halted.map(|partition| (partition, Offset::MAX))
+        let blocked = self.partitions().into_iter().filter(|partition| self.is_blocked(*partition));
+        blocked.map(|partition| (partition, Offset::MAX))
     }
 
     /// The approximate arrival time of a record: that of the first sample in which the log had this offset.
     pub fn arrival(&self, partition: PartitionId, offset: Offset) -> Option<MonotonicTime> {
-        let ends = self.ends.read();
-        let samples = ends.samples();
-        let first_with_record = samples.partition_point(|sample| sample.ends.get(partition) <= offset);
-        samples.get(first_with_record).map(|sample| sample.at)
+        self.ends.read().arrival(partition, offset)
     }
 
     /// The samples of log ends, oldest first.
@@ -326,13 +361,12 @@ impl IngestProgress {
         self.known.read().partitions.keys().copied().filter(|partition| partition.source() == source).collect()
     }
 
-    /// Reduces `target` to the offsets that are worth waiting for. Removes unknown and halted partitions, and those
+    /// Reduces `target` to the offsets that are worth waiting for. Removes unknown and blocked partitions, and those
     /// that start at or after their target.
     #[must_use]
     pub fn reachable(&self, mut target: OffsetVector) -> OffsetVector {
         target.0.retain(|partition, next| {
-            self.of(*partition)
-                .is_some_and(|progress| *next > progress.start_offset && progress.halted.lock().is_none())
+            self.of(*partition).is_some_and(|progress| *next > progress.start_offset) && !self.is_blocked(*partition)
         });
         target
     }
@@ -345,7 +379,6 @@ impl IngestProgress {
             tracing::error!(%partition, error = why, "the partition is halted");
             *halted = Some(why.to_owned());
             self.halted.store(true, Ordering::Relaxed);
-            // `first_halt` shares this notification with the waiters for the initial replay.
             self.rebuild.stopped.notify_waiters();
         }
     }
@@ -356,17 +389,6 @@ impl IngestProgress {
         let progress = self.of(partition)?;
         let halted = progress.halted.lock();
         halted.clone()
-    }
-
-    /// Waits until some partition has halted.
-    pub async fn first_halt(&self) {
-        loop {
-            let stopped = self.rebuild.stopped.notified();
-            if self.any_halted().is_some() {
-                return;
-            }
-            stopped.await;
-        }
     }
 
     /// Why some partition has halted, if one has.

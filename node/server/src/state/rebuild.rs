@@ -19,7 +19,7 @@ pub struct RebuildProgress {
     took: OnceLock<Span>,
     /// See [`Self::stop_at`].
     stops: Mutex<OffsetVector>,
-    /// Notified when a partition stops or halts, so that fewer offsets can be reached.
+    /// Notified when a partition stops or is blocked, so that fewer offsets can be reached.
     pub stopped: Notify,
 }
 

@@ -139,10 +139,9 @@ impl OwnershipEventLoop {
         // exempt, because they may refer to other definitions of the cluster.
         let is_partial = stored_log.is_some() && settings.definitions.owner().is_some();
         let plan = if is_partial { None } else { Some(settings.definitions.plan()?) };
-        // The first entry contains the log's earliest offsets, so it cannot be built without the brokers.
-        let has_reached_brokers = settings.awaited_log.is_none();
+        // The first entry contains the earliest offsets of all topics, which only a new cluster needs.
         let first_entry = match &plan {
-            Some(plan) if has_reached_brokers => Some(genesis(settings, plan)?),
+            Some(plan) if stored_log.is_none() => Some(genesis(settings, plan)?),
             _ => None,
         };
         let engine = OwnershipEngine::new(settings.node, entropy::number(), first_entry)

@@ -168,7 +168,11 @@ impl PendingApply {
                 // The engine does not retry an upgrade or an erasure.
                 if matches!(
                     self.change,
-                    RequestedChange::Level(_) | RequestedChange::Entry { change: ControlChange::Erase { .. }, .. }
+                    RequestedChange::Level(_)
+                        | RequestedChange::Entry {
+                            change: ControlChange::Erase { .. } | ControlChange::EraseUnread { .. },
+                            ..
+                        }
                 ) {
                     self.time_out();
                     return None;

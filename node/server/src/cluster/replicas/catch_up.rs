@@ -2,7 +2,7 @@
 //! done by `ReadRouter::positions`, which returns when the shards have reached the given offsets.
 //!
 //! The *visible* offsets are those that this node's reads may already include. `progress.reachable` removes the
-//! partitions that cannot or need not be waited for, such as halted ones.
+//! partitions that cannot or need not be waited for, such as halted ones and those of a missing topic.
 
 use std::time::{Duration, Instant};
 
@@ -31,9 +31,14 @@ impl ReplicaContext {
             // served up to those offsets.
             let mut target = progress.rebuild.target();
             target.raise(&visible);
-            let target = progress.reachable(target);
+            let awaited = progress.reachable(target.clone());
             tokio::select! {
-                reached = self.router.positions(&ranges, &target) => break reached,
+                reached = self.router.positions(&ranges, &awaited) => {
+                    // Reads of the sources that were not waited for check their offsets themselves.
+                    target.0.retain(|partition, _| !awaited.0.contains_key(partition));
+                    progress.faults.raise_floor(&target);
+                    break reached;
+                }
                 () = stopped => {}
             }
         };
@@ -55,9 +60,13 @@ impl ReplicaContext {
     pub(super) async fn follow(&self, ranges: &RangeSet, lag: Duration, target: impl Fn() -> OffsetVector) {
         loop {
             let since = Instant::now();
-            self.router.positions(ranges, &target()).await;
-            if since.elapsed() < lag {
-                return;
+            let stopped = self.ingest.progress.rebuild.stopped.notified();
+            let target = target();
+            tokio::select! {
+                _ = self.router.positions(ranges, &target) => if since.elapsed() < lag {
+                    return;
+                },
+                () = stopped => {}
             }
         }
     }

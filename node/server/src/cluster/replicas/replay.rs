@@ -53,7 +53,7 @@ impl ReplicaContext {
         ranges: &RangeSet,
         interrupt: impl Future,
     ) -> Result<bool, RestoreError> {
-        let partitions = self.ingest.progress.running_partitions();
+        let partitions = self.ingest.progress.readable_partitions();
         let starts = partitions.iter().map(|partition| (*partition, self.ingest.progress.start_offset(*partition)));
         // The replay tracks its own progress, so that a partition that halts in the replay does not halt for the node.
         let progress = Arc::new(IngestProgress::new(starts));
@@ -89,7 +89,7 @@ impl ReplicaContext {
 
         let failed = |error: io::Error| RestoreError::Log(error.to_string());
         // The replay follows the offsets that the node's own readers have made visible to reads.
-        let target = || progress.reachable(self.ingest.visible.offsets());
+        let target = || progress.reachable(self.ingest.progress.reachable(self.ingest.visible.offsets()));
         let has_ended = tokio::select! {
             () = self.follow(ranges, REPLAY_LAG_MAX, target) => true,
             () = partition_halted => true,

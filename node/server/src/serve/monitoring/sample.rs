@@ -65,7 +65,8 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
 
     let log = Arc::clone(&node.log);
     let progress = Arc::clone(&node.progress);
-    let partitions = node.partitions();
+    let mut partitions = node.partitions();
+    partitions.retain(|partition| !progress.faults.contains(partition.source()));
     let task = tokio::task::spawn_blocking(move || {
         for partition in partitions {
             progress.set_log_end(partition, log.bounds(partition)?.end);

@@ -103,7 +103,8 @@ pub(super) async fn have_overtaken(
         let reached = offsets(&manifest.positions);
         let mut erasures = cluster.log.served().erasures.all().iter();
         erasures.rposition(|erasure| {
-            partitions.iter().all(|partition| reached.get(**partition) >= erasure.at.get(**partition))
+            let mut awaited = partitions.iter().filter(|partition| erasure.awaits(***partition));
+            awaited.all(|partition| reached.get(**partition) >= erasure.at.get(**partition))
         })
     };
 

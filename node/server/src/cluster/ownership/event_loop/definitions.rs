@@ -26,7 +26,7 @@ use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::ActivationPoint;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 
 use featuregrid_protocol::time::Span;
 
@@ -201,8 +201,9 @@ impl OwnershipEventLoop {
     ) -> Result<(), OwnershipTaskError> {
         let next = ControlIndex(active.index.0 + 1);
         let plan = settings.definitions.plan_after(active, level)?;
-        let mut start_offsets = (settings.earliest)(&plan)?;
         // Only the partitions of new sources need start offsets.
+        let adds_source = plan.sources.len() > active.sources.len();
+        let mut start_offsets = if adds_source { (settings.earliest)(&plan)? } else { OffsetVector::default() };
         start_offsets.0.retain(|partition, _| active.source(partition.source()).is_none());
 
         let _span = tracing::info_span!("activation", index = %next, file = settings.definitions.name()).entered();

@@ -413,7 +413,9 @@ pub const SINK_HEADERS_MAX: usize = 64;
 /// Expressions in the `body` of a sink: each runs for every record.
 pub const SINK_BODY_VALUES_MAX: usize = 1024;
 /// Size of an event field in a sink. A longer field makes the record a dead letter.
-pub const SINK_FIELD_BYTES_MAX: usize = 1024;
+pub const SINK_FIELD_BYTES_MAX: usize = REQUEST_TEXT_BYTES_MAX;
+/// The same below format level 5.
+pub const SINK_FIELD_BYTES_LEVEL_FOUR_MAX: usize = 1024;
 /// An encoded record of a sink, and an answer of a model or an HTTP destination.
 pub const SINK_RECORD_BYTES_MAX: usize = 1 << 20;
 /// A frame ends when the fields of its trigger rows have this size, and cannot exceed twice as much.

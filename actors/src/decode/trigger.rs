@@ -13,8 +13,9 @@
 use std::fmt::{Display, Write};
 
 use featuregrid_protocol::expression::{ExpressionKind, ValueType};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::limits::{SINK_FIELD_BYTES_MAX, TRIGGER_BYTES_MAX};
+use featuregrid_protocol::limits::{SINK_FIELD_BYTES_LEVEL_FOUR_MAX, SINK_FIELD_BYTES_MAX, TRIGGER_BYTES_MAX};
 use featuregrid_protocol::plan::sink::{EventInput, SinkPlan};
 use featuregrid_protocol::plan::{FieldSlot, JoinKey, Plan, ResultType};
 use featuregrid_protocol::row::{RowBatch, RowHead, TextBuffer};
@@ -161,6 +162,8 @@ impl TriggerProjector {
     ) -> Option<TextBuffer> {
         let mut texts = TextBuffer::default();
         texts.push(&self.traceparent);
+        let has_long_fields = event.source.level >= FormatLevel::LONG_SINK_FIELDS;
+        let bytes_max = if has_long_fields { SINK_FIELD_BYTES_MAX } else { SINK_FIELD_BYTES_LEVEL_FOUR_MAX };
 
         let mut text = String::new();
         for input in &sink.inputs {
@@ -196,7 +199,7 @@ impl TriggerProjector {
             }
 
             // The extra byte is the leading `=`.
-            if text.len() > 1 + SINK_FIELD_BYTES_MAX {
+            if text.len() > 1 + bytes_max {
                 return None;
             }
             texts.push(&text);

@@ -117,6 +117,8 @@ impl FormatLevel {
     pub const ERASED_COPIES: Self = Self::FIVE;
     /// The key of a lookup applies only to the erasures at which that lookup existed.
     pub const SCOPED_LOOKUP_KEYS: Self = Self::FIVE;
+    /// A sink takes event fields that are as long as a request value can be.
+    pub const LONG_SINK_FIELDS: Self = Self::FIVE;
     /// An event for which a `where` cannot be evaluated flags the features behind it.
     pub const UNDECIDED_FILTERS: Self = Self::FIVE;
     /// An erasure does not wait for a source that cannot be read.

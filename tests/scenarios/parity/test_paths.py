@@ -19,7 +19,6 @@ from vector_paths import EventFiles, ReadRow, SinkReceiver
 SEEDS_PER_NODE = 10
 SOAK_SEEDS = 200
 EARLIER_EVENTS = 6
-SINK_FIELD_BYTES_MAX = 1024
 PUSHERS = ["python", "go", "java", "command"]
 PATHS = {
     *(f"{client} {call}" for client in PUSHERS for call in ("get", "push")),
@@ -124,7 +123,7 @@ class ServiceCheck:
         self.compare("Feast HTTP", cells, in_http, after)
         assert named == missing, f"Feast HTTP of {after}"
         self.compare("Feast plugin", vector_paths.feast_plugin(deployment.feast, service, after), expected, after)
-        if not event.sent and len((event.fields["agent"] or "").encode()) <= SINK_FIELD_BYTES_MAX:
+        if not event.sent:
             self.compare("sink", deployment.sink.vector(deployment.node, service, event), expected, event)
 
     def read_expected(self, row):

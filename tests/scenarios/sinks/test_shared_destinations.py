@@ -14,7 +14,7 @@ HOUR_MILLIS = 3_600_000
 
 
 def test_small_records_pass_a_small_topic_and_an_oversized_one_is_the_only_dead_letter(servers, kafka):
-    # A field has at most 1 KiB, but JSON writes each control character with six bytes.
+    # The fields are short enough, but JSON writes each control character with six bytes.
     notes = [f"note{number}" for number in range(12)]
     fields = FIELDS | {name: {"path": "note", "type": "text"} for name in notes}
     outputs = {

@@ -76,7 +76,7 @@ impl SinkEvaluator {
         if row.head.bad != 0 {
             return Err((
                 SinkFailure::TooLarge,
-                "a field is longer than 1 KiB, or the fields of one log record than 256 KiB".to_owned(),
+                "a field is longer than 4 KiB (1 KiB below format level 5), or the fields of one log record than 256 KiB".to_owned(),
             ));
         }
 

@@ -147,6 +147,7 @@ fn backfill_target(
             && import.source == id
         {
             past.import = Some(import.apply(past.import.as_ref()));
+            past.unflagged_import_rows = past.unflagged_import_rows.min(import.first_changed_row());
             // The source's maximum event time never falls below its newest imported event.
             past.clock_floor = past.clock_floor.max(import.newest);
         }

@@ -183,20 +183,26 @@ struct StoredSourcePast {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct UnflaggedRecords {
     until: Option<Timestamp>,
+    import_rows: u64,
     ends: BTreeMap<u32, Offset>,
 }
 
 impl UnflaggedRecords {
     fn of(history: &ActivationHistory, id: SourceId, served: &SourcePlan) -> Self {
         if served.level < FormatLevel::UNDECIDED_FILTERS {
-            Self { until: Some(Timestamp::MAX), ends: BTreeMap::new() }
+            Self { until: Some(Timestamp::MAX), ..Self::default() }
         } else if served.has_row_key() {
             // A changing row is retracted by the rule of its own load time, so offsets do not decide there.
-            Self { until: served.past.unflagged_until, ends: BTreeMap::new() }
+            Self { until: served.past.unflagged_until, ..Self::default() }
         } else {
-            Self { until: None, ends: history.upgrade_offsets(id, FormatLevel::UNDECIDED_FILTERS) }
+            let ends = history.upgrade_offsets(id, FormatLevel::UNDECIDED_FILTERS);
+            Self { until: None, import_rows: unflagged_import_rows(served), ends }
         }
     }
+}
+
+fn unflagged_import_rows(served: &SourcePlan) -> u64 {
+    if served.level < FormatLevel::UNDECIDED_FILTERS { u64::MAX } else { served.past.unflagged_import_rows }
 }
 
 impl StoredPast {
@@ -312,6 +318,7 @@ impl StoredPast {
                 backlog_ends,
                 earlier_formats,
                 unflagged_until: unflagged.until,
+                unflagged_import_rows: unflagged.import_rows,
                 unflagged_ends: unflagged.ends,
                 derived,
                 ..past.clone()
@@ -369,6 +376,8 @@ impl EarlierPlan {
                 let root = plan.sources.root_source(*id);
                 let source = &mut plan.sources[root];
                 source.past.import = import_of(served, &source.name).cloned();
+                let served_source = served.sources.iter().find(|served| served.name == source.name);
+                source.past.unflagged_import_rows = served_source.map_or(0, unflagged_import_rows);
                 for derived in plan.derivations().derived_sources() {
                     if plan.sources.root_source(derived) == root && events.len() == 1 {
                         plan.sources[derived].past.derived = recorded_past(&plan, derived, served);

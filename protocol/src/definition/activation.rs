@@ -119,7 +119,7 @@ fn remember_earlier_rules(plan: &mut Plan, previous: Option<&Plan>, at: &Activat
     }
 }
 
-/// At the upgrade to [`FormatLevel::UNDECIDED_FILTERS`], records which changing rows were added before it.
+/// At the upgrade to [`FormatLevel::UNDECIDED_FILTERS`], records which changing and imported rows precede it.
 fn remember_unflagged_rows(plan: &mut Plan, previous: Option<&Plan>, level: FormatLevel, at: &ActivationPoint) {
     let sources = plan.sources.iter_mut().zip(previous.iter().flat_map(|plan| &plan.sources));
     for (id, (source, before)) in (0..).map(SourceId).zip(sources) {
@@ -127,6 +127,9 @@ fn remember_unflagged_rows(plan: &mut Plan, previous: Option<&Plan>, level: Form
         if is_raised && source.has_row_key() {
             // The maximum event time of a table log is at least the load time of each of its records.
             source.past.unflagged_until = at.max_event_time(id);
+        }
+        if is_raised && let Some(import) = &source.past.import {
+            source.past.unflagged_import_rows = import.rows();
         }
     }
 }

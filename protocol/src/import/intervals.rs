@@ -324,6 +324,16 @@ impl ImportedPast {
 }
 
 impl ImportChange {
+    /// The rows before this one stay as they are.
+    #[must_use]
+    pub fn first_changed_row(&self) -> Offset {
+        match &self.scope {
+            ImportScope::All => 0,
+            ImportScope::Interval { rows, .. } => rows.start,
+            ImportScope::Addition => Offset::MAX,
+        }
+    }
+
     /// Converts an import of format level 3, which always replaces all earlier imports.
     #[must_use]
     pub fn replacing_all(source: SourceId, import: SourceImport) -> Self {

@@ -242,6 +242,7 @@ impl Plan {
             past.clock_floor = parent.clock_floor;
             past.newest_deleted = parent.newest_deleted;
             past.backlog_ends = parent.backlog_ends;
+            past.unflagged_import_rows = parent.unflagged_import_rows;
             past.unflagged_ends = parent.unflagged_ends;
         }
     }

@@ -34,6 +34,8 @@ pub struct SourcePast {
     pub snapshots: ConfirmedSnapshots,
     /// With `row_key`, an upper bound on the load times of the rows from before format level 5.
     pub unflagged_until: Option<Timestamp>,
+    /// How many of the imported rows were imported before format level 5.
+    pub unflagged_import_rows: u64,
     /// Training sets only: the offset at which each partition reached format level 5.
     pub unflagged_ends: BTreeMap<u32, Offset>,
     /// Whether the definitions in force lack the source, because only a backfill has added it or because it was
@@ -114,6 +116,7 @@ impl Default for SourcePast {
             lost_rows: None,
             snapshots: ConfirmedSnapshots::NONE,
             unflagged_until: None,
+            unflagged_import_rows: 0,
             unflagged_ends: BTreeMap::new(),
             is_pending: false,
             was_removed: false,

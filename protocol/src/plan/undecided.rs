@@ -23,10 +23,13 @@ impl SourcePlan {
         self.level >= FormatLevel::UNDECIDED_FILTERS && self.past.unflagged_until < Some(log_timestamp)
     }
 
-    /// Whether a cluster has read this event before its upgrade. A training set decodes all events at the newest level,
-    /// and needs this to give the values that were served.
+    /// Whether the cluster has read this event before its upgrade. Training sets, and backfills of imported rows, decode
+    /// at the newest level, and need this to give the values that were served.
     #[must_use]
     pub fn was_served_unflagged(&self, partition: PartitionId, offset: Offset) -> bool {
+        if partition.is_import() {
+            return offset < self.past.unflagged_import_rows;
+        }
         self.past.unflagged_ends.get(&partition.number()).is_some_and(|end| offset < *end)
     }
 }

@@ -10,12 +10,13 @@ mod lists;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
-pub use self::implied::{fill, needed_values};
+pub use self::implied::{fill, needed_values, of_key};
 use crate::expression::ResultType;
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
 use crate::number::{NumericDomain, ParsedNumber};
@@ -25,8 +26,9 @@ use crate::value::Value;
 
 /// Maximum characters of a value quoted in an error.
 const QUOTED_CHARS: usize = 60;
-/// A text with fewer digits is not read as epoch milliseconds, because it is more likely a date or epoch seconds.
-const MILLIS_DIGITS_MIN: usize = 12;
+/// As epoch milliseconds, these numbers lie in the first months of 1970. They are far more likely a year, a date such as
+/// 20260701, or epoch seconds.
+const UNLIKELY_MILLIS: [Range<i64>; 3] = [1900..2200, 19_000_000..22_000_000, 100_000_000..10_000_000_000];
 
 /// A request value before conversion.
 #[derive(Clone, Debug, PartialEq)]
@@ -389,7 +391,7 @@ impl TypedRequestValue {
     fn convert(raw: &RawRequestValue<'_>, kind: FieldKind) -> Result<Self, String> {
         let declared = ResultType::from(kind);
         if declared.is_scalar() || *raw == RawRequestValue::Null {
-            Self::single(raw, kind).ok_or_else(|| raw.to_string())
+            Self::single(raw, kind).ok_or_else(|| describe_invalid(raw, kind))
         } else {
             lists::read(raw, declared).map(|list| Self::List(list.into()))
         }
@@ -408,18 +410,36 @@ impl TypedRequestValue {
                 number(text, domain)?
             }
             (FieldKind::Timestamp, RawRequestValue::Timestamp(at)) => Self::Timestamp(*at),
-            (FieldKind::Timestamp, RawRequestValue::Text(text)) => match Timestamp::parse(text) {
-                Ok(at) => Self::Timestamp(at),
-                Err(_) if text.len() >= MILLIS_DIGITS_MIN => {
-                    Self::single(&RawRequestValue::Number(text.clone()), kind)?
-                }
-                Err(_) => return None,
-            },
-            (FieldKind::Timestamp, RawRequestValue::Number(text)) => {
-                Self::Timestamp(Timestamp::from_millis(text.parse().ok()?)?)
+            (FieldKind::Timestamp, RawRequestValue::Text(text)) => {
+                Self::Timestamp(Timestamp::parse(text).ok().or_else(|| epoch_millis(text))?)
             }
+            (FieldKind::Timestamp, RawRequestValue::Number(text)) => Self::Timestamp(epoch_millis(text)?),
             _ => return None,
         })
+    }
+}
+
+/// Accepts `.0`, which a column of pandas gets as soon as it has a null.
+fn whole_number(text: &str) -> Option<i64> {
+    text.strip_suffix(".0").unwrap_or(text).parse().ok()
+}
+
+fn is_unlikely_millis(number: i64) -> bool {
+    UNLIKELY_MILLIS.iter().any(|unlikely| unlikely.contains(&number))
+}
+
+fn epoch_millis(text: &str) -> Option<Timestamp> {
+    Timestamp::from_millis(whole_number(text).filter(|millis| !is_unlikely_millis(*millis))?)
+}
+
+/// Describes a value that does not have the type `kind`.
+fn describe_invalid(raw: &RawRequestValue<'_>, kind: FieldKind) -> String {
+    let described = raw.to_string();
+    match whole_number(described.trim_matches('"')) {
+        Some(number) if kind == FieldKind::Timestamp && is_unlikely_millis(number) => {
+            format!("{described} (as epoch milliseconds, that is in 1970; send milliseconds or RFC 3339)")
+        }
+        _ => described,
     }
 }
 

@@ -38,7 +38,7 @@ use featuregrid_protocol::plan::{
     FieldKind, JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan,
 };
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::request::{self, RawRequestValue, TypedRequestColumns};
+use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 pub use tokens::ServedView;
@@ -418,10 +418,9 @@ impl Spine {
 
     /// The request values of a row for a read index, from the columns with the declared names.
     pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
-        let value_of = |name: &str| match self.request_cell(read, self.column(name)?, row).into() {
-            // In a read, a join key is always text.
-            RawRequestValue::Number(digits) if is_text_key(plan, read, name) => Some(RawRequestValue::Text(digits)),
-            value => Some(value),
+        let value_of = |name: &str| {
+            let cell = self.request_cell(read, self.column(name)?, row);
+            Some(request::of_key(plan, plan.reads().readable(read), name, cell.into()))
         };
         let as_written = request::of_row(plan, read, value_of).with_context(|| self.location(row))?;
         let Some(zone) = self.zone.as_deref() else { return Ok(as_written) };
@@ -470,13 +469,6 @@ impl Spine {
             plan.key_encoder().read_key(view, part, &text).map(|text| take(&text))
         }))
     }
-}
-
-/// Whether `name` is a join key, and also a request value of the type `text` for the read index `read`.
-fn is_text_key(plan: &Plan, read: usize, name: &str) -> bool {
-    let is_text = |declared: &RequestValue| declared.name == name && declared.kind == FieldKind::Text;
-    plan.reads().readable(read).request().iter().any(is_text)
-        && plan.views.iter().flat_map(|view| &view.keys).any(|(key, _)| key == name)
 }
 
 /// Parses a token such as `{"payments": {"0": 17}}`: the next offset of each partition of each source.

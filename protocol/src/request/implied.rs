@@ -6,7 +6,31 @@
 use std::collections::BTreeSet;
 
 use super::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
-use crate::plan::{FormulaInput, JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan};
+use crate::plan::{FieldKind, FormulaInput, JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan};
+
+/// The request value `name` of `view` that a join key of that name implies. As a text, it has the spelling of the
+/// entity's key, so that `7.0` gives the same value as `7` wherever both name one entity. Any other value is unchanged.
+#[must_use]
+pub fn of_key<'r>(plan: &Plan, view: ReadableView<'_>, name: &str, key: RawRequestValue<'r>) -> RawRequestValue<'r> {
+    if !view.request().iter().any(|declared| declared.name == name && declared.kind == FieldKind::Text) {
+        return key;
+    }
+    let own = match view {
+        ReadableView::Stored(own) => Some(own),
+        ReadableView::Joined(_) => None,
+    };
+    let mut views = own.into_iter().chain(plan.views.iter());
+    let keyed = views.find_map(|view| Some((view, view.keys.iter().position(|(key, _)| key == name)?)));
+    let Some((keyed, part)) = keyed else { return key };
+
+    let text = match &key {
+        RawRequestValue::Number(digits) => plan.source_of(keyed).reading.number_key(digits),
+        RawRequestValue::Text(text) => text.as_ref().into(),
+        _ => return key,
+    };
+    let spelled = plan.key_encoder().read_key(keyed, part, &text);
+    spelled.map_or(RawRequestValue::Null, |text| RawRequestValue::Text(text.into_owned().into()))
+}
 
 /// Fills the columns that `view` lacks with what `implied` returns for them. Returns the names that stay null, for
 /// some entity, because nothing supplies them or because the implied value does not have the declared type.

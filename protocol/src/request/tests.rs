@@ -91,7 +91,11 @@ fn values_convert_like_fields_and_text_converts_to_any_type() {
         (FieldKind::Timestamp, number("1.5"), None),
         (FieldKind::Timestamp, text("noon"), None),
         (FieldKind::Timestamp, text("1767268800000"), Some(TypedRequestValue::Timestamp(noon))),
+        (FieldKind::Timestamp, number("1767268800000.0"), Some(TypedRequestValue::Timestamp(noon))),
+        (FieldKind::Timestamp, text("-1"), Some(TypedRequestValue::Timestamp(Timestamp(-1000)))),
         (FieldKind::Timestamp, text("1767268800"), None),
+        (FieldKind::Timestamp, number("1767268800"), None),
+        (FieldKind::Timestamp, number("20260101"), None),
     ] {
         assert_eq!(read(kind, written.clone()), want, "{written} as {kind:?}");
     }

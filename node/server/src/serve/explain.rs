@@ -37,7 +37,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{ObjectKind, Plan, ReadableView};
 use featuregrid_protocol::position::LogCursor;
-use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns};
+use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, of_key};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use featuregrid_protocol::wire::v1;
@@ -195,8 +195,11 @@ impl Explainer<'_> {
     /// The request values of each of `views`, for the one entity.
     fn request_values(&self, views: Vec<usize>) -> Result<Vec<TypedRequestColumns>, Status> {
         let sent = CallRequestValues::sent(&self.plan, views, 1, &self.request.request)?;
-        let key = |name: &str| Some(vec![RawRequestValue::Text(self.request.keys.get(name)?.into())]);
-        Ok(sent.fill(|_, declared| key(&declared.name)).columns)
+        let filled = sent.fill(|view, declared| {
+            let key = RawRequestValue::Text(self.request.keys.get(&declared.name)?.into());
+            Some(vec![of_key(&self.plan, self.plan.reads().readable(view), &declared.name, key)])
+        });
+        Ok(filled.columns)
     }
 
     fn key_of(&self, view: usize) -> Vec<u8> {

@@ -51,9 +51,11 @@ impl<'p> CallRequestValues<'p> {
 
     /// Fills the values that were not sent from the join keys of their names.
     pub(super) fn fill_from_keys(self, keys: &[v1::KeyColumn]) -> Self {
-        self.fill(|_, declared| {
+        let plan = self.plan;
+        self.fill(|view, declared| {
             let column = keys.iter().find(|column| column.name == declared.name)?;
-            let mut values: Vec<_> = column.values.iter().map(|key| RawRequestValue::Text(key.into())).collect();
+            let spell = |key| request::of_key(plan, plan.reads().readable(view), &declared.name, key);
+            let mut values: Vec<_> = column.values.iter().map(|key| spell(RawRequestValue::Text(key.into()))).collect();
             for row in &column.nulls {
                 *values.get_mut(*row as usize)? = RawRequestValue::Null;
             }

@@ -157,14 +157,17 @@ fn request_values(
 
     let mut columns = Vec::new();
     for (name, values) in entities {
-        if requested_views().any(|view| declares(view, name)) {
+        if let Some(declaring) = requested_views().find(|view| declares(*view, name)) {
             request::check_count(columns.len() + 1, rows)
                 .map_err(|refused| FeastError::bad_request(refused.to_string()))?;
             // A join key is a text, even if JSON has it as a number.
             let is_key = requested_views().any(|view| is_keyed(view, name));
             let raw = |value| match RawRequestValue::of_json(value) {
-                RawRequestValue::Number(digits) if is_key => RawRequestValue::Text(digits),
-                other => other,
+                value if !is_key => value,
+                key => match request::of_key(plan, declaring, name, key) {
+                    RawRequestValue::Number(digits) => RawRequestValue::Text(digits),
+                    other => other,
+                },
             };
             let values = values.iter().copied().map(raw).collect();
             columns.push(RawRequestColumn { name, values });

@@ -387,6 +387,51 @@ def test_push_of_all_views_describes_the_first_row_of_a_list(servers):
     assert after((None, 9), ("b", 9)) == [None, None, 4, 10]
     assert after(("b", 1)) == ["b", 2, 5, 10]
     assert after() == [None, None, 5, 10]
+    # A record without rows is read at its own time too.
+    assert shop.pushed("--features", "buyer", source="carts", items=[], ts=shop.time - 2)["before"]["lines"] == 4
+
+
+def test_joined_view_in_a_push_has_one_row_of_a_list(servers):
+    joined = "joined_views: { both: { request: { shop: text }, joins: { own: dear }, derived: { n: own.sold } } }"
+    shop = Shop(servers, definitions(CART, joined, version=1))
+    shop.push(source="carts", items=[{"shop": "a", "price": 9}] * 3)
+    items = [{"shop": "a", "price": 1}, {"shop": "b", "price": 9}]
+    assert shop.pushed("--features", "both", source="carts", items=items)["after"] == {"n": 3}
+    assert shop.pushed("--features", "dear", source="carts", items=items)["after"] == {"sold": 2}
+
+
+def test_computed_field_replaces_an_invalid_value_in_a_push(servers):
+    source = {"sources": {"payments": {"fields": {"least": {"expr": "coalesce(items, 0) + 1"}}}}}
+    features = view({"n": counting("true")}, request={"least": "int"}, derived={"asked": "request.least"})
+    assert Shop(servers, definitions(source, features)).pushed("--features", "v", items="many")["after"]["asked"] == 1
+
+
+def test_key_fills_a_text_value_as_the_entity_spells_it(servers):
+    features = view({"n": counting("true")}, request={"user": "text"}, derived={"asked": "request.user"})
+    shop = Shop(servers, definitions(features))
+    shop.push(user=7)
+    [served] = shop.node.json("get", "v", "user=7.0")
+    assert served["features"] == shop.evaluated(user=7.0) == {"n": 1, "asked": "7"}
+    assert shop.node.online_features(["v:asked"], {"user": [7.0]}) == [["7"]]
+
+
+def test_rows_imported_before_the_upgrade_stay_unflagged(servers):
+    features = view({"n": {"count": True, "window": "1d"}}, where="amount / items > 1")
+    shop = Shop(servers, definitions(features, version=1), has_store=True, level=4)
+
+    def import_rows():
+        rows = [{"user": "u1", "amount": 10, "items": items, "ts": shop.time - 5000} for items in (0, 1)]
+        file = servers.write_lines("past.jsonl", rows)
+        shop.node.command("import", "payments", file, "--until", text_of(shop.time - 1000), "--complete", "-y", *WAIT)
+
+    import_rows()
+    shop.push(items=1)
+    shop.node.command("upgrade")
+    assert shop.read() == shop.trained() == {"n": 2}
+    shop.node.command("apply", shop.file, "--rebuild", "v", *WAIT)
+    assert shop.read() == shop.trained() == {"n": 2}
+    import_rows()
+    assert shop.read() == shop.trained() == {"n": (2, "inexact_input")}
 
 
 def test_read_and_spine_accept_a_numeric_key_and_epoch_milliseconds(servers):

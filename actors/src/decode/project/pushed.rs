@@ -69,9 +69,8 @@ impl<'a> PushedValues<'a> {
         let mut faults = FieldFaults::default();
         let mut cells = RecordCells::new(&inputs, &mut faults);
         let input = self.input();
-        if cells.load(&needs, &inputs, &input).is_err() {
-            return Some(PushedField::Invalid);
-        }
+        // A field of the wrong type becomes a bad cell, which `coalesce` may still replace, as it does for a sink.
+        let _ = cells.load(&needs, &inputs, &input);
         Some(program.run(&cells.row(input.ts), |cell| match cell {
             ExpressionCell::Bad => PushedField::Invalid,
             cell => PushedField::Valid(cell.to_value(expression.of)),

@@ -35,7 +35,7 @@ use prost::Message as _;
 use tonic::{Code, Status};
 
 use self::check::new_record;
-use self::event::DecodedEvent;
+use self::event::{DecodedEvent, DescribedRows};
 use self::lateness::PushLateness;
 pub(super) use self::many::push_many;
 use self::stage::PushStage;
@@ -117,7 +117,9 @@ async fn push_in_stages(
 
     let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
     let mut record = new_record(node, &plan, source, event)?;
-    let mut decoded = DecodedEvent::new(node, &plan, &mut record, &views, returns, deadline).await?;
+    let combines_views = returns == PushReturns::All || !whole_read.joined.is_empty();
+    let described = if combines_views { DescribedRows::First } else { DescribedRows::FirstAccepted };
+    let mut decoded = DecodedEvent::new(node, &plan, &mut record, &views, described, deadline).await?;
     let bypasses_lateness = record.admit;
     let log_timestamp = record.timestamp;
     // Ingest does not report lateness per event, so it is inferred from the partition's position before and after.

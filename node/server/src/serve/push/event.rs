@@ -9,7 +9,7 @@ use featuregrid_actors::joins::JoinedRead;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{FieldPlan, Plan, PushReturns};
+use featuregrid_protocol::plan::{FieldPlan, Plan};
 use featuregrid_protocol::request::RawRequestValue;
 use featuregrid_protocol::row::{Position, RowBatch};
 use featuregrid_protocol::time::Timestamp;
@@ -27,15 +27,26 @@ pub(super) struct DecodedEvent {
     /// The event time of the oldest row.
     pub(super) oldest: Timestamp,
     pub(super) warnings: Vec<String>,
-    returns: PushReturns,
-    /// The rows that views have accepted, in order. A push that returns all views describes only the first row.
+    described: DescribedRows,
+    /// The rows that views have accepted, in order, as far as the push describes them.
     accepted: Vec<AcceptedRow>,
+    /// The views that have accepted any row.
+    accepting_views: BTreeSet<usize>,
     /// The values that can be join keys, by name: those of the views that accept the event, and the fields with a path.
     named_keys: BTreeMap<String, String>,
     /// The join keys of the first row, including computed and looked-up ones that no view has used.
     declared_keys: BTreeMap<String, String>,
     /// For each row, the fields that have the name of a request value.
     fields: Vec<BTreeMap<String, PushedField>>,
+}
+
+/// The rows of an exploded record whose keys and request values a push uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DescribedRows {
+    /// Each view has the first row that it accepts.
+    FirstAccepted,
+    /// All views have the first row, because their values belong together.
+    First,
 }
 
 struct AcceptedRow {
@@ -53,7 +64,7 @@ impl DecodedEvent {
         plan: &Arc<Plan>,
         new: &mut NewRecord,
         views: &[usize],
-        returns: PushReturns,
+        described: DescribedRows,
         deadline: Instant,
     ) -> Result<Self, Status> {
         let mut checker = EventChecker::new(plan, new.source);
@@ -75,15 +86,28 @@ impl DecodedEvent {
         };
         let checked = checker.check(new, &mut inspect);
         let CheckedEvent { chunk, warnings, times } = checked.map_err(Status::invalid_argument)?;
-        if times.is_none() && source.explode.is_some() && returns == PushReturns::All {
-            checker.inspect_outer_fields(new, inspect);
+        let mut outer_time = None;
+        if times.is_none() && source.explode.is_some() && described == DescribedRows::First {
+            checker.inspect_outer_fields(new, |event| {
+                outer_time = event.event_time;
+                inspect(event);
+            });
         }
 
-        // The maximum stays `Timestamp::MIN` if the record explodes an empty list, and so has no event time.
-        let ts = if chunk.max_after == Timestamp::MIN { new.timestamp } else { chunk.max_after };
+        // The maximum stays `Timestamp::MIN` if the record explodes an empty list, and so has no event.
+        let ts = if chunk.max_after == Timestamp::MIN { outer_time.unwrap_or(new.timestamp) } else { chunk.max_after };
         let oldest = chunk.rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-        let mut decoded =
-            Self { ts, oldest, warnings, returns, accepted: Vec::new(), named_keys, declared_keys, fields };
+        let mut decoded = Self {
+            ts,
+            oldest,
+            warnings,
+            described,
+            accepted: Vec::new(),
+            accepting_views: BTreeSet::new(),
+            named_keys,
+            declared_keys,
+            fields,
+        };
         decoded.add_keys(plan, &chunk.rows);
         Ok(decoded)
     }
@@ -92,7 +116,8 @@ impl DecodedEvent {
         // A view whose filter is undecided has a row only for its flags.
         for row in rows.iter().filter(|row| row.head.bad & 1 == 0) {
             let number = row.head.place.row().unwrap_or(0) as usize;
-            if number == 0 || self.returns == PushReturns::Matching {
+            self.accepting_views.insert(usize::from(row.head.view));
+            if number == 0 || self.described == DescribedRows::FirstAccepted {
                 self.accepted.push(AcceptedRow { view: usize::from(row.head.view), number, key: Arc::from(row.key) });
             }
         }
@@ -146,9 +171,13 @@ impl DecodedEvent {
     pub(super) fn matches(&self, plan: &Plan, view: usize) -> bool {
         let is_aggregated = plan.views.get(view).is_some_and(|view| view.table.is_none());
         if is_aggregated {
-            return self.first_row_in(view).is_some();
+            return self.accepting_views.contains(&view);
         }
-        plan.reads().readable(view).join_keys().into_iter().all(|name| self.named_keys.contains_key(name))
+
+        let accepted_keys =
+            || self.accepting_views.iter().filter_map(|view| plan.views.get(*view)).flat_map(|view| &view.keys);
+        let has_key = |name: &str| self.named_keys.contains_key(name) || accepted_keys().any(|(key, _)| key == name);
+        plan.reads().readable(view).join_keys().into_iter().all(has_key)
     }
 
     /// The canonical key at which `view` is read. It is empty, and so finds nothing, if a part is null.

@@ -7,11 +7,11 @@ use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, PushReturns};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use super::event::DecodedEvent;
+use super::event::{DecodedEvent, DescribedRows};
 use super::stage::PushStage;
 use crate::node::Node;
 
@@ -50,7 +50,7 @@ pub(super) async fn push(
         headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         ..NewRecord::default()
     };
-    let decoded = DecodedEvent::new(node, plan, &mut record, &[], PushReturns::Matching, deadline).await?;
+    let decoded = DecodedEvent::new(node, plan, &mut record, &[], DescribedRows::FirstAccepted, deadline).await?;
 
     let producer = node.table_sources.producer(plan, table);
     let (log, id_in_log) = producer.map_err(ClassifiedError::from)?;

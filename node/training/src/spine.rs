@@ -34,9 +34,7 @@ use featuregrid_base::terminal::escaped_line;
 use featuregrid_files::input::{TableNotation, names};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
-use featuregrid_protocol::plan::{
-    FieldKind, JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan,
-};
+use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;

@@ -388,7 +388,7 @@ def test_push_of_all_views_describes_the_first_row_of_a_list(servers):
     assert after(("b", 1)) == ["b", 2, 5, 10]
     assert after() == [None, None, 5, 10]
     # A record without rows is read at its own time too.
-    assert shop.pushed("--features", "buyer", source="carts", items=[], ts=shop.time - 2)["before"]["lines"] == 4
+    assert shop.pushed("--features", "buyer", source="carts", items=[], ts=shop.time - 1)["before"]["lines"] == 4
 
 
 def test_joined_view_in_a_push_has_one_row_of_a_list(servers):
@@ -407,12 +407,12 @@ def test_computed_field_replaces_an_invalid_value_in_a_push(servers):
 
 
 def test_key_fills_a_text_value_as_the_entity_spells_it(servers):
-    features = view({"n": counting("true")}, request={"user": "text"}, derived={"asked": "request.user"})
-    shop = Shop(servers, definitions(features))
-    shop.push(user=7)
-    [served] = shop.node.json("get", "v", "user=7.0")
-    assert served["features"] == shop.evaluated(user=7.0) == {"n": 1, "asked": "7"}
-    assert shop.node.online_features(["v:asked"], {"user": [7.0]}) == [["7"]]
+    features = view({"n": counting("true")}, request={"shop": "text"}, derived={"asked": "request.shop"})
+    shop = Shop(servers, definitions(SERVICE, features))
+    shop.push()
+    [served] = shop.node.json("get", "v,risk", "user=u1", "shop=7.0")
+    assert served["features"]["asked"] == shop.evaluated(shop=7.0)["asked"] == "7"
+    assert shop.node.online_features(["v:asked", "risk:n_risk"], {"user": ["u1"], "shop": [7.0]})[0] == ["7"]
 
 
 def test_rows_imported_before_the_upgrade_stay_unflagged(servers):

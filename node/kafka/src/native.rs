@@ -73,7 +73,7 @@ pub(super) struct DescribedTopic {
     pub(super) partitions: usize,
 }
 
-/// Describes each topic; `None` if it does not exist.
+/// Describes each topic; `None` if it does not exist, or is hidden from this user.
 pub(super) fn describe_topics<C: ClientContext>(
     client: &Client<C>,
     topics: &[&str],
@@ -148,7 +148,9 @@ unsafe fn describe(
         let code: RDKafkaErrorCode = unsafe { sys::rd_kafka_error_code(error) }.into();
         match code {
             RDKafkaErrorCode::NoError => {}
-            RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic => return (name, Ok(None)),
+            RDKafkaErrorCode::UnknownTopicOrPartition
+            | RDKafkaErrorCode::UnknownTopic
+            | RDKafkaErrorCode::TopicAuthorizationFailed => return (name, Ok(None)),
             code => return (name, Err(KafkaError::AdminOp(code))),
         }
     }

@@ -33,7 +33,10 @@ impl ClientDiagnosis {
     /// syslog.
     pub(super) fn record_line(&self, level: i32, facility: &str, line: &str) {
         // Consumers and producers share their settings, and each would warn of those of the other.
-        if level <= RDKafkaLogLevel::Warning as i32 && facility != "CONFWARN" {
+        let is_about_settings = facility == "CONFWARN";
+        // A missing topic is reported as an obstacle. The client would repeat it every second for each partition.
+        let is_about_missing_topic = line.contains("]: topic does not exist");
+        if level <= RDKafkaLogLevel::Warning as i32 && !is_about_settings && !is_about_missing_topic {
             tracing::warn!(line, "librdkafka");
         } else {
             tracing::debug!(line, "librdkafka");

@@ -271,7 +271,8 @@ impl Admin for AdminService {
     }
 
     /// Waits until the snapshots, or with `history` the event history, cover the present end of the log. If a source
-    /// cannot be read, the call completes the others, and then fails with its name.
+    /// cannot be read, the call completes the others. A wait for snapshots then fails with its name, whereas a training
+    /// set checks the history of its own sources.
     async fn wait_durable(
         &self,
         request: Request<v1::WaitDurableRequest>,
@@ -288,7 +289,6 @@ impl Admin for AdminService {
 
         if request.get_ref().history {
             write_history(&self.node, deadline).await?;
-            require_readable()?;
             return Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }));
         }
 

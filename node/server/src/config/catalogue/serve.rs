@@ -66,8 +66,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.outage_staleness",
         kind: SettingKind::DurationOr("off", Span::seconds(1), limits::DURATION_MAX),
         default: Some("off"),
-        meaning: "After a start without brokers, how old the state may be that answers reads without `max_staleness`. \
-            The node is ready while its state is within this limit.",
+        meaning: "After a start without brokers or without one source, how old the state may be that answers reads \
+                  without `max_staleness`. Without brokers, the node is ready while its state is within this limit.",
         range: "1s to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--outage-staleness",

@@ -12,7 +12,7 @@ import pytest
 pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "past_payments", "schema_topics", "sink_grid")
 pytest.register_assert_rewrite("shop_tables", "stored_history", "user_backlog", "explanations", "value_profiles")
 pytest.register_assert_rewrite("stored_shop", "quick_start", "list_shop", "team_folders", "derived_shop")
-pytest.register_assert_rewrite("changing_orders", "erasure_shop", "vector_paths")
+pytest.register_assert_rewrite("changing_orders", "erasure_shop", "vector_paths", "two_topics")
 
 from kubernetes_release import build_image  # noqa: E402
 from python_package import import_package  # noqa: E402

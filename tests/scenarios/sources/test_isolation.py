@@ -1,0 +1,215 @@
+"""A missing, halted or damaged source affects only the views that depend on it."""
+
+import contextlib
+
+import pytest
+from confluent_kafka.admin import AclBinding, AclBindingFilter
+
+from clusters import Cluster, balanced
+from kafka_topics import Topic, halted, millis
+from priced_payments import grow
+from servers import WAIT, featuregrid, until
+from two_topics import USERS, TwoTopics, await_count, await_fault, erase, read, send
+
+MISSING = "source `clicks`: topic `clicks`"
+UNREADABLE = "source `clicks` cannot be read"
+FRESH = ["--max-staleness", "2s"]
+HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
+MORE = {"feature_views": {"paid": {"features": {"n_week": {"count": True, "window": "7d"}}}}}
+ACCESS_RULES = """authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+allow.everyone.if.no.acl.found=true"""
+
+
+@contextlib.contextmanager
+def denied(topic):
+    admin = topic.admin()
+    rule = ("TOPIC", topic.name, "LITERAL", "User:*", "*", "ALL", "DENY")
+    for created in admin.create_acls([AclBinding(*rule)]).values():
+        created.result()
+    until("the topic is hidden", lambda: not topic.exists())
+    yield
+    for deleted in admin.delete_acls([AclBindingFilter(*rule)]).values():
+        deleted.result()
+    until("the topic is visible", topic.exists)
+
+
+def lose_clicks(shop, node):
+    send(shop.payments)
+    send(shop.clicks)
+    await_count(node, "clicked", 1)
+    shop.clicks.delete()
+    await_fault(node, MISSING)
+
+
+@pytest.mark.quick
+def test_other_source_works_without_a_deleted_topic(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    lose_clicks(shop, node)
+    until("the clicks are stale", lambda: node.json("get", "clicked", "user=u1")[0]["staleness_ms"] > 2000)
+    send(shop.payments)
+    await_count(node, "paid", 2, *FRESH)
+    assert read(node, "clicked") == 1
+
+    # The node cannot know what it has served of the clicks before the crash.
+    node.kill()
+    node.start().ready()
+    assert read(node, "paid") == 2 and UNREADABLE in read(node, "clicked")
+
+    node.command("apply", shop.changed(MORE), *WAIT)
+    assert "`clicks` cannot be read" in erase(node, "u1")
+    assert [read(node, "paid", user=user) for user in ("u1", "u2")] == [0, 2]
+    assert UNREADABLE in node.command("snapshot", "wait", *WAIT, check=False).stderr
+
+    # That wait has put all payments into snapshots.
+    shop.payments.delete_records(1)
+    node.kill()
+    node.start().ready()
+    assert (read(node, "paid", user="u2"), halted(node)) == (2, "")
+
+
+def test_views_of_a_deleted_topic_are_served_within_a_bound(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node("--outage-staleness", "1h")
+    send(shop.clicks)
+    node.command("snapshot", "wait", *WAIT)
+    shop.clicks.delete()
+    node.stop()
+    node.start().ready()
+    assert read(node, "clicked") == read(node, "clicked", "--max-staleness", "1h") == 1
+
+
+def test_new_partition_and_new_source_are_read_meanwhile(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node()
+    lose_clicks(shop, node)
+    grow(shop.payments, 3)
+    send(shop.payments, partition=2)
+    await_count(node, "paid", 2, *FRESH)
+
+    send(Topic(kafka, name="logins"))
+    source = {"kafka": {"topic": "logins"}, "format": "json", "fields": {"user": "user"}, "event_timestamp": "ts"}
+    view = {"entity": "user", "source": "logins", "features": {"n": {"count": True, "window": "1d"}}}
+    file = shop.changed({"sources": {"logins": source}, "feature_views": {"logged": view}})
+    node.command("apply", file, *WAIT)
+    assert read(node, "logged") == 1
+
+    assert UNREADABLE in node.command("apply", file, "--rebuild", "clicked", *WAIT, check=False).stderr
+
+
+def test_topic_that_is_created_again_after_a_start_is_never_read(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    node.command("snapshot", "wait", *WAIT)
+    shop.clicks.delete()
+    node.stop()
+    node.start().ready()
+
+    send(Topic(kafka, 2, name="clicks"), USERS * 5)
+    until("the partitions halt", lambda: all(it["halted"] for it in node.status()["partitions"][:2]))
+    assert "deleted and created again" in halted(node) and read(node, "clicked") == 1
+    erase(node, "u1")
+    assert [read(node, "clicked", user=user) for user in ("u1", "u2")] == [0, 1]
+
+
+def test_erasure_covers_the_records_that_were_unread(servers):
+    kafka = servers.kafka(MORE_PROPERTIES=ACCESS_RULES)
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    node.command("snapshot", "wait", *WAIT)
+    node.stop()
+    send(shop.clicks, timestamp=millis(-1))
+
+    with denied(shop.clicks):
+        node.start().ready()
+        await_fault(node, "may not be described")
+        assert UNREADABLE in read(node, "clicked")
+        erase(node, "u1")
+    until("the clicks are read", lambda: read(node, "clicked", user="u2") == 2)
+    assert read(node, "clicked", user="u1") == 0
+    send(shop.clicks, ["u1"])
+    until("a later click counts", lambda: read(node, "clicked") == 1)
+
+    node.command("apply", shop.file, "--rebuild", "clicked", *WAIT)
+    assert [read(node, "clicked", user=user) for user in ("u1", "u2")] == [1, 2]
+
+
+def test_erasure_needs_the_upgrade_to_skip_a_source(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY, level=4)
+    lose_clicks(shop, node)
+    node.kill()
+    node.start().ready()
+    assert read(node, "paid") == 1
+    assert "featuregrid upgrade" in node.command("erase", "user=u1", "--yes", check=False).stderr
+    node.command("upgrade")
+    erase(node, "u1")
+    assert read(node, "paid") == 0
+
+
+def test_backfill_fails_when_its_topic_is_deleted(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node("--backfill-rate", 100)
+    send(shop.clicks, USERS * 500)
+    await_count(node, "clicked", 500)
+    node.command("apply", shop.file, "--rebuild", "clicked", "--detach")
+    shop.clicks.delete()
+    until("the backfill has failed", lambda: "`clicks` cannot be read" in node.command("status").stdout)
+    node.command("apply", shop.changed(MORE), *WAIT)
+
+
+def test_damaged_derived_segment_stops_only_its_own_views(servers, kafka):
+    derived = """sources: { compared: { from: payments, with: { before: paid }, fields: { earlier: before.n } } }
+feature_views: { again: { entity: user, source: compared, features: { n: { count: true, window: 1d } } } }
+"""
+    shop = TwoTopics(servers, kafka, derived)
+    node = shop.node("--snapshot-interval", "1h")
+    node.stop()
+    node.start().ready()
+    for count in range(1, 5):
+        send(shop.payments, partition=0)
+        await_count(node, "again", count)
+    node.kill()
+
+    segment = sorted(shop.folder.glob("derived/*/*/*"), key=lambda path: path.name)[-2]
+    whole = segment.read_bytes()
+    segment.write_bytes(whole[:-3] + bytes([whole[-3] ^ 4]) + whole[-2:])
+    node.start().ready()
+    await_fault(node, "source `compared`")
+    assert read(node, "paid") == 4 and "source `compared` cannot be read" in read(node, "again")
+
+    segment.write_bytes(whole)
+    await_count(node, "again", 4)
+
+
+def test_cluster_moves_its_ranges_without_a_topic(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    store = servers.slow_s3().url
+    cluster = Cluster(servers, *shop.flags(store), "--snapshot-interval", "3s", *HISTORY)
+    balanced(cluster)
+    # The snapshots of the ranges differ in the clicks, and no replica can make up for that later.
+    for _ in range(3):
+        send(shop.payments)
+        send(shop.clicks, USERS * 100)
+    cluster[0].kill()
+    await_count(cluster[1], "clicked", 300)
+    shop.clicks.delete()
+    await_fault(cluster[1], MISSING)
+
+    cluster[0].start()
+    cluster.complete()
+    served = [read(cluster[0], "clicked", user=user) for user in USERS]
+    assert all(it == 300 or UNREADABLE in it for it in served), served
+    for count, node in enumerate(cluster, 4):
+        cluster.restart(node)
+        send(shop.payments)
+        for asked in cluster:
+            await_count(asked, "paid", count, *FRESH)
+    balanced(cluster)
+
+    erase(cluster[0], "u1")
+    assert UNREADABLE in cluster[0].command("snapshot", "wait", *WAIT, check=False).stderr
+    featuregrid("snapshot", "verify", "--store", store)
+    assert [read(cluster[2], "paid", user=user) for user in ("u1", "u2")] == [0, 6]

@@ -206,8 +206,8 @@ serve:
   # Range: 1 to 65536. Default: 4096. Flag: --max-reads.
   max_reads: 4096
 
-  # After a start without brokers, how old the state may be that answers reads without `max_staleness`. The node is ready while
-  # its state is within this limit.
+  # After a start without brokers or without one source, how old the state may be that answers reads without `max_staleness`.
+  # Without brokers, the node is ready while its state is within this limit.
   # Range: 1s to 36500d, or off. Default: off. Flag: --outage-staleness.
   outage_staleness: off
 

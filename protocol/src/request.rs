@@ -26,6 +26,8 @@ use crate::value::Value;
 
 /// Maximum characters of a value quoted in an error.
 const QUOTED_CHARS: usize = 60;
+/// The digits of epoch milliseconds from May 1970 on.
+const MILLIS_DIGITS: usize = 11;
 /// As epoch milliseconds, these numbers lie in the first months of 1970. They are far more likely a year, a date such as
 /// 20260701, or epoch seconds.
 const UNLIKELY_MILLIS: [Range<i64>; 3] = [1900..2200, 19_000_000..22_000_000, 100_000_000..10_000_000_000];
@@ -411,7 +413,9 @@ impl TypedRequestValue {
             }
             (FieldKind::Timestamp, RawRequestValue::Timestamp(at)) => Self::Timestamp(*at),
             (FieldKind::Timestamp, RawRequestValue::Text(text)) => {
-                Self::Timestamp(Timestamp::parse(text).ok().or_else(|| epoch_millis(text))?)
+                // A text may be a join key, and a short one is no time.
+                let of_digits = || epoch_millis(text).filter(|_| text.len() >= MILLIS_DIGITS || text.starts_with('-'));
+                Self::Timestamp(Timestamp::parse(text).ok().or_else(of_digits)?)
             }
             (FieldKind::Timestamp, RawRequestValue::Number(text)) => Self::Timestamp(epoch_millis(text)?),
             _ => return None,

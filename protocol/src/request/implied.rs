@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 use super::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
 use crate::plan::{FieldKind, FormulaInput, JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan};
 
-/// The request value `name` of `view` that a join key of that name implies. As a text, it has the spelling of the
-/// entity's key, so that `7.0` gives the same value as `7` wherever both name one entity. Any other value is unchanged.
+/// Spells the text value `name` of `view` like the join key of that name, if it is a number or ends in `.0`. So `7.0`
+/// gives the same value as `7` wherever both name one entity. Any other value is unchanged.
 #[must_use]
 pub fn of_key<'r>(plan: &Plan, view: ReadableView<'_>, name: &str, key: RawRequestValue<'r>) -> RawRequestValue<'r> {
-    if !view.request().iter().any(|declared| declared.name == name && declared.kind == FieldKind::Text) {
+    let is_plain_text = matches!(&key, RawRequestValue::Text(text) if !text.ends_with(".0"));
+    let is_declared_text = |declared: &RequestValue| declared.name == name && declared.kind == FieldKind::Text;
+    if is_plain_text || !view.request().iter().any(is_declared_text) {
         return key;
     }
     let own = match view {

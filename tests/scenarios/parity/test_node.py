@@ -413,6 +413,8 @@ def test_key_fills_a_text_value_as_the_entity_spells_it(servers):
     [served] = shop.node.json("get", "v,risk", "user=u1", "shop=7.0")
     assert served["features"]["asked"] == shop.evaluated(shop=7.0)["asked"] == "7"
     assert shop.node.online_features(["v:asked", "risk:n_risk"], {"user": ["u1"], "shop": [7.0]})[0] == ["7"]
+    for sent, wanted in (("7.0", "7"), ("007", "007")):
+        assert shop.read("v", "--request", f"shop={sent}")["asked"] == shop.evaluated(shop=sent)["asked"] == wanted
 
 
 def test_rows_imported_before_the_upgrade_stay_unflagged(servers):

@@ -162,10 +162,8 @@ class ServiceCheck:
         vectors = zip(files.evaluate(self.rows), files.training_set(self.rows), from_store, strict=True)
         for row, expected, (evaluated, of_files, of_store) in zip(self.rows, self.expected, vectors, strict=True):
             self.compare("training from the store", of_store, expected, row)
-            # A line of JSON has no member for a feature whose key is null.
-            in_json = {it.full_name: expected[it.full_name] for it in self.service.features if it.has_keys_in(row.keys)}
-            self.compare("eval", evaluated, in_json, row)
-            self.compare("training from files", of_files, in_json, row)
+            self.compare("eval", evaluated, expected, row)
+            self.compare("training from files", of_files, expected, row)
 
     def compare(self, path, found, expected, subject):
         where = re.sub(r"(.)\1{20,}", r"\1...", f"{self.service.name}, {path}, {subject}")

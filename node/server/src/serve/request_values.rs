@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use featuregrid_protocol::plan::{Plan, RequestValue};
-use featuregrid_protocol::request::{self, RawRequestValue, TypedRequestColumns};
+use featuregrid_protocol::request::{self, RawRequestColumn, RawRequestValue, TypedRequestColumns};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
@@ -30,7 +30,10 @@ impl<'p> CallRequestValues<'p> {
                 return Ok(vec![TypedRequestColumns::default(); views.len()]);
             }
             request::check_count(columns.len(), entities)?;
-            let columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
+            let mut columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
+            for column in &mut columns {
+                spell_like_key(plan, &views, column);
+            }
             request::values(plan, &views, entities, &columns)
         };
         let columns = convert().map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -61,5 +64,14 @@ impl<'p> CallRequestValues<'p> {
             }
             Some(values)
         })
+    }
+}
+
+/// The Python client sends a join key as a request value too, which must give the same value as the key alone.
+fn spell_like_key(plan: &Plan, views: &[usize], column: &mut RawRequestColumn<'_>) {
+    let mut readable = views.iter().map(|view| plan.reads().readable(*view));
+    let Some(view) = readable.find(|view| view.request().iter().any(|value| value.name == column.name)) else { return };
+    for value in column.values.iter_mut().filter(|value| matches!(value, RawRequestValue::Text(_))) {
+        *value = request::of_key(plan, view, column.name, std::mem::replace(value, RawRequestValue::Null));
     }
 }

@@ -125,7 +125,7 @@ fn down(_: &SinkRecord) -> DeliveryOutcome {
 fn a_record_has_its_event_and_no_later_one() {
     let mut run = Run::new("trigger: event, fields: [type, amount], features: [spend]");
     run.event(1, "u1", json!({ "type": 7, "amount": -0.05 }));
-    run.event(2, "u1", json!({ "type": "x".repeat(1025), "amount": 3 }));
+    run.event(2, "u1", json!({ "type": "x".repeat(4097), "amount": 3 }));
     run.until(5);
     let time = "1970-01-01T00:00:01Z";
     assert_eq!(

@@ -14,7 +14,9 @@ use featuregrid_actors::health::{FeatureProfile, ProfileRecord};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::ListedObject;
 use featuregrid_actors::shard::PageOwners;
+use featuregrid_archive::PastError;
 use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_files::stored::DamagedObject;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::snapshot::{FOOTER_BYTES, PartFooter, PartIndex, SnapshotPage};
@@ -87,6 +89,12 @@ impl<'a> AggregateSearch<'a> {
         let index = PartIndex::read(&footer, &index_bytes)?;
 
         // `head.index` is the version of the definitions under which the part was written.
+        if index.head.index > self.history.latest().index {
+            let problem = "was written after a change that came during the search".to_owned();
+            return Err(
+                PastError::Damaged(DamagedObject::new(store.objects, &part.key, problem, "search again")).into()
+            );
+        }
         let plan = self.history.plan(index.head.index).context("the control log lacks its definitions")?;
         let mut owners_by_plan = self.owners.borrow_mut();
         let owners = owners_by_plan.entry(plan.index).or_insert_with(|| PageOwners::new(plan, self.keys));

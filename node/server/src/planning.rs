@@ -5,12 +5,14 @@
 //! - `import`: turns uploaded event files into such a request.
 //! - `seam`: checks that no events fall between an import and the topic, whose events `event_times` scans.
 //! - `expired_rows`: warns if a table needs rows that it has skipped as expired.
+//! - `new_sources`: warns if a new source can use none of its topic's records.
 //! - `local_topics`: additional checks for a node without Kafka.
 
 mod event_times;
 mod expired_rows;
 mod import;
 mod local_topics;
+mod new_sources;
 mod past;
 mod planner;
 mod seam;

@@ -92,10 +92,11 @@ fn check_names(files: &MergedFiles, owner: &str, cluster: &YamlNode, errors: &mu
     }
 }
 
-/// The owner must not remove a source, unless it is derived from another source.
+/// The owner must not remove a source, unless it has `row_key` or is derived from another source.
 fn check_sources_remain(files: &MergedFiles, owner: &str, cluster: &YamlNode, errors: &mut ErrorCollector) {
     let must_stay = |object: &objects::WrittenObject<'_>| {
-        object.section.key == "sources" && !object.is_derived_source() && object.owner() == owner
+        let has_events = !object.is_derived_source() && object.node.member("row_key").is_none();
+        object.section.key == "sources" && has_events && object.owner() == owner
     };
     for source in objects::all(cluster).filter(must_stay).filter(|source| source.namesake(&files.root).is_none()) {
         errors.add(

@@ -113,6 +113,7 @@ impl ChangePlanner {
     /// Plans the change, without side effects. The entry is a backfill only if the current state is insufficient.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
         let mut planned = self.plan_entry(served, change).await?;
+        self.warn_of_unusable_topics(&mut planned).await;
         self.warn_of_expired_rows(&mut planned).await?;
         self.check_local_topics(planned, change).await
     }

@@ -155,7 +155,7 @@ pub(super) fn fault_of(
     Ok(Some(SourceFault { kind, why: format!("topic `{topic}` at {} {problem}", cluster.brokers()) }))
 }
 
-/// Those of `topics` that cannot be read, each with the reason; blocks.
+/// The topics among `topics` that cannot be read, each with the reason; blocks.
 pub(super) fn faults_of(
     cluster: &KafkaCluster,
     topics: &[String],
@@ -198,28 +198,21 @@ pub fn probe_brokers(cluster: &KafkaCluster, topic: &str) -> Result<(), LogError
 /// # Errors
 /// The brokers are unreachable, or do not allow this user to describe a topic.
 pub fn missing_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
-    topics_where(cluster, topics, |found| !found.is_some_and(|found| found.has_leaders))
+    let client = cluster.metadata_client().map_err(not_created)?;
+    let mut missing = Vec::new();
+    for topic in topics {
+        if !describe_topic(&client, cluster, topic)?.is_some_and(|found| found.has_leaders) {
+            missing.push(topic.clone());
+        }
+    }
+    Ok(missing)
 }
 
 /// The topics that do not exist. Unlike [`missing_topics`], this ignores leaders, which every topic lacks for a moment
-/// after an outage.
+/// after an outage, and topics that are hidden from this user.
 pub fn unknown_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
-    topics_where(cluster, topics, |found| found.is_none())
-}
-
-fn topics_where(
-    cluster: &KafkaCluster,
-    topics: &[String],
-    condition: fn(Option<TopicLayout>) -> bool,
-) -> Result<Vec<String>, LogError> {
-    let client = cluster.metadata_client().map_err(not_created)?;
-    let mut matching = Vec::new();
-    for topic in topics {
-        if condition(describe_topic(&client, cluster, topic)?) {
-            matching.push(topic.clone());
-        }
-    }
-    Ok(matching)
+    let faults = faults_of(cluster, topics)?;
+    Ok(topics.iter().filter(|topic| faults.get(*topic) == Some(&SourceFaultKind::MissingTopic)).cloned().collect())
 }
 
 /// Checks that a topic exists and that all its partitions have leaders; blocks.

@@ -6,9 +6,9 @@ import pytest
 from confluent_kafka.admin import AclBinding, AclBindingFilter
 
 from clusters import Cluster, balanced
-from kafka_topics import Topic, halted, millis
+from kafka_topics import Topic, halted, millis, obstacles
 from priced_payments import grow
-from servers import WAIT, featuregrid, until
+from servers import WAIT, featuregrid, json_lines, until
 from two_topics import USERS, TwoTopics, await_count, await_fault, erase, read, send
 
 MISSING = "source `clicks`: topic `clicks`"
@@ -16,6 +16,9 @@ UNREADABLE = "source `clicks` cannot be read"
 FRESH = ["--max-staleness", "2s"]
 HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
 MORE = {"feature_views": {"paid": {"features": {"n_week": {"count": True, "window": "7d"}}}}}
+DERIVED = """sources: { compared: { from: payments, with: { before: paid }, fields: { earlier: before.n } } }
+feature_views: { again: { entity: user, source: compared, features: { n: { count: true, window: 1d } } } }
+"""
 ACCESS_RULES = """authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 allow.everyone.if.no.acl.found=true"""
 
@@ -70,11 +73,16 @@ def test_other_source_works_without_a_deleted_topic(servers, kafka):
 
 def test_views_of_a_deleted_topic_are_served_within_a_bound(servers, kafka):
     shop = TwoTopics(servers, kafka)
-    node = shop.node("--outage-staleness", "1h")
-    send(shop.clicks)
+    node = shop.node("--outage-staleness", "1h", "--snapshot-interval", "1h")
     node.command("snapshot", "wait", *WAIT)
-    shop.clicks.delete()
-    node.stop()
+    lose_clicks(shop, node)
+
+    def saved_records():
+        snapshots = json_lines(featuregrid("snapshot", "ls", "--store", f"file://{shop.folder}", "-o", "json").stdout)
+        return {sum(it["v"].values()) for it in snapshots}
+
+    until("what was read is in snapshots", lambda: saved_records() == {2 * len(USERS)})
+    node.kill()
     node.start().ready()
     assert read(node, "clicked") == read(node, "clicked", "--max-staleness", "1h") == 1
 
@@ -116,7 +124,7 @@ def test_topic_that_is_created_again_after_a_start_is_never_read(servers, kafka)
 def test_erasure_covers_the_records_that_were_unread(servers):
     kafka = servers.kafka(MORE_PROPERTIES=ACCESS_RULES)
     shop = TwoTopics(servers, kafka)
-    node = shop.node(*HISTORY)
+    [node] = Cluster(servers, *shop.flags(servers.s3().url), *HISTORY, size=1)
     send(shop.clicks)
     node.command("snapshot", "wait", *WAIT)
     node.stop()
@@ -134,6 +142,41 @@ def test_erasure_covers_the_records_that_were_unread(servers):
 
     node.command("apply", shop.file, "--rebuild", "clicked", *WAIT)
     assert [read(node, "clicked", user=user) for user in ("u1", "u2")] == [1, 2]
+
+
+def test_sink_waits_for_the_views_of_an_unreadable_source(servers):
+    kafka = servers.kafka(MORE_PROPERTIES=ACCESS_RULES)
+    output = Topic(kafka, name="out")
+    features = "feature_views: { clicked: { features: { clicks: { count: true, window: 2d } } } }"
+    sinks = "sinks: { out: { trigger: event, features: [paid, 'clicked:clicks'], kafka: { topic: out } } }"
+    shop = TwoTopics(servers, kafka, features, sinks)
+    node = shop.node()
+    send(shop.clicks)
+    await_count(node, "clicked", 1)
+
+    with denied(shop.clicks):
+        await_fault(node, "may not be described")
+        send(shop.payments)
+        await_count(node, "paid", 1)
+        until("the sink waits", lambda: "source `clicks`, which sink `out` reads" in obstacles(node, "sink"))
+        assert output.ends() == [0]
+    until("the sink has sent its records", lambda: output.ends() == [len(USERS)])
+
+
+def test_erasure_passes_a_derived_source_that_waits_for_its_lookup(servers):
+    kafka = servers.kafka(MORE_PROPERTIES=ACCESS_RULES)
+    shop = TwoTopics(servers, kafka, DERIVED.replace("before: paid", "before: clicked"))
+    node = shop.node(*HISTORY)
+    send(shop.payments)
+    await_count(node, "again", 1)
+    with denied(shop.clicks):
+        await_fault(node, "may not be described")
+        send(shop.payments)
+        await_count(node, "paid", 2)
+        erase(node, "u1")
+    until("the lookups have caught up", lambda: all(read(node, "again", user=it) == 2 for it in USERS[2:]))
+    assert read(node, "again") in (0, None)
+    node.command("erase", "verify", "user=u1")
 
 
 def test_erasure_needs_the_upgrade_to_skip_a_source(servers, kafka):
@@ -161,10 +204,7 @@ def test_backfill_fails_when_its_topic_is_deleted(servers, kafka):
 
 
 def test_damaged_derived_segment_stops_only_its_own_views(servers, kafka):
-    derived = """sources: { compared: { from: payments, with: { before: paid }, fields: { earlier: before.n } } }
-feature_views: { again: { entity: user, source: compared, features: { n: { count: true, window: 1d } } } }
-"""
-    shop = TwoTopics(servers, kafka, derived)
+    shop = TwoTopics(servers, kafka, DERIVED)
     node = shop.node("--snapshot-interval", "1h")
     node.stop()
     node.start().ready()

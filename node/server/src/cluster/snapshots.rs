@@ -17,6 +17,7 @@ pub mod inventory;
 pub mod offsets;
 mod idle_ranges;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,7 +33,7 @@ use featuregrid_base::{background, clock};
 use featuregrid_protocol::limits::SNAPSHOT_SCANS_MAX;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::position::{PartitionPositions, all_offsets};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -220,12 +221,19 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
     let mut replica_views = context.router.replicas().subscribe();
     let mut attempts: JoinSet<(RangeId, Result<AttemptOutcome, SnapshotAttemptError>)> = JoinSet::new();
     let mut last_warning = MonotonicTime::MIN;
+    // The sources with a fault for which the owned ranges have been made due.
+    let mut saved_faults = BTreeSet::new();
+    let mut owned_ranges = RangeSet::default();
     loop {
         tokio::select! {
             () = clock::next_tick(CHECK_INTERVAL) => {}
             _ = replica_views.changed() => {
                 let ranges = replica_views.borrow_and_update().restored_owned();
                 scheduler.lock().set_ranges(clock::monotonic(), applied(), &ranges);
+                if ranges != owned_ranges {
+                    owned_ranges = ranges;
+                    saved_faults.clear();
+                }
             }
             Some(ended) = attempts.join_next() => {
                 let (range, result) = ended?;
@@ -244,7 +252,11 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
         let now = clock::monotonic();
         let applied_records = applied();
         let mut scheduler = scheduler.lock();
-        if context.ownership.take_snapshot_request() {
+        // Records of a source with a fault may now exist only in memory, and no new replica could read them again.
+        let faults = context.progress.faults.sources();
+        let has_new_fault = !faults.is_subset(&saved_faults);
+        saved_faults = faults;
+        if context.ownership.take_snapshot_request() || has_new_fault {
             scheduler.make_all_due(now);
         }
         // Without a lease nothing can be committed, so do not encode.

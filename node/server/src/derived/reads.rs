@@ -159,7 +159,9 @@ fn awaited_ends(
 }
 
 fn unknown_ends() -> ClassifiedError {
-    ClassifiedError::unavailable("the ends of the topics are unknown; check the brokers")
+    ClassifiedError::unavailable(
+        "the ends of the topics are unknown; check the brokers, and the obstacles in `featuregrid status`",
+    )
 }
 
 /// Waits for a sample of the log's end offsets that was taken at or after `time`. Returns `None` if sampling stalls.

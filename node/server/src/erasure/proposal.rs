@@ -87,8 +87,7 @@ async fn activate(
 ) -> Result<ControlIndex, AttemptError> {
     let ErasureService { services, tables, proposals, .. } = erasures;
     let logs = ErasedLogs::now(services)?;
-    let ends = services.ends_of(logs.awaited.clone()).await.map_err(ClassifiedError::from)?;
-    await_ingest(services, &ends, deadline).await?;
+    await_ingest(services, &logs.ends(services).await?, deadline).await?;
     let _permit = timeout_at(deadline.into(), proposals.acquire()).await.map_err(|_| other_change())?;
 
     let mut backoff = RetryPolicy::OUTAGE.backoff();

@@ -7,15 +7,18 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
 
 use crate::services::NodeServices;
 
 /// The partitions at one moment, divided by whether they can be read.
 pub(super) struct ErasedLogs {
     /// The partitions that must be read to their ends before the erasure.
-    pub(super) awaited: Vec<PartitionId>,
-    /// The sources of the other partitions.
+    awaited: Vec<PartitionId>,
+    /// The sources that cannot be read.
     blocked: BTreeSet<SourceId>,
+    /// The derived sources that can be read, but whose loaders wait for a blocked source.
+    waiting: BTreeSet<SourceId>,
 }
 
 impl ErasedLogs {
@@ -23,19 +26,36 @@ impl ErasedLogs {
     /// A source has a fault, and the format level cannot record that.
     pub(super) fn now(services: &NodeServices) -> Result<Self, ClassifiedError> {
         let progress = &services.progress;
+        let plan = services.plans.latest();
         let level = services.plans.format_level();
         if let Err(too_low) = level.require(FormatLevel::UNREAD_ERASURES, "an erasure that skips a source") {
-            let plan = services.plans.latest();
             for source in plan.sources.ids().filter(|source| progress.faults.contains(*source)) {
                 let readable = services.require_readable(&plan, source);
                 readable.map_err(|error| error.map_message(|why| format!("{too_low}; {why}")))?;
             }
-            return Ok(Self { awaited: progress.partitions(), blocked: BTreeSet::new() });
+            return Ok(Self { awaited: progress.partitions(), blocked: BTreeSet::new(), waiting: BTreeSet::new() });
         }
 
-        let (blocked, awaited): (Vec<_>, _) =
-            progress.partitions().into_iter().partition(|partition| progress.is_blocked(*partition));
-        Ok(Self { awaited, blocked: blocked.into_iter().map(PartitionId::source).collect() })
+        let (stalled, awaited): (Vec<_>, _) =
+            progress.partitions().into_iter().partition(|partition| progress.is_stalled(&plan, *partition));
+        let is_waiting =
+            |partition: &PartitionId| plan.sources.is_derived(partition.source()) && !progress.is_blocked(*partition);
+        let (waiting, blocked): (Vec<_>, Vec<_>) = stalled.into_iter().partition(is_waiting);
+        let [waiting, blocked] =
+            [waiting, blocked].map(|partitions| partitions.into_iter().map(PartitionId::source).collect());
+        Ok(Self { awaited, blocked, waiting })
+    }
+
+    /// The offsets that ingest must reach before the erasure. A waiting derived source cannot reach the end of its
+    /// parent, so the end of its own log counts.
+    pub(super) async fn ends(&self, services: &NodeServices) -> Result<OffsetVector, ClassifiedError> {
+        let mut ends = services.ends_of(self.awaited.clone()).await?;
+        for source in self.waiting.difference(&self.blocked) {
+            for partition in services.progress.partitions_of(*source) {
+                ends.0.insert(partition, services.segment_logs.of_derived(partition).end());
+            }
+        }
+        Ok(ends)
     }
 
     /// The sources that the entry lists as unread.
@@ -48,7 +68,7 @@ impl ErasedLogs {
             if self.blocked.contains(id) {
                 !source.has_segments() || !source.has_any_key(join_keys)
             } else {
-                self.blocked.contains(&plan.sources.root_source(*id))
+                self.waiting.contains(id)
             }
         };
         plan.sources.ids().filter(is_unread).collect()

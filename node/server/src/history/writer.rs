@@ -397,10 +397,8 @@ impl WriterThread<'_> {
         }
 
         // `complete` does not wait for a source that cannot be read.
-        let is_blocked = |source| progress.partitions_of(source).into_iter().any(|part| progress.is_blocked(part));
-        let is_readable = |name: &str| {
-            plan.sources.id_of(name).is_some_and(|id| !is_blocked(id) && !is_blocked(plan.sources.root_source(id)))
-        };
+        let is_readable =
+            |name: &str| plan.sources.id_of(name).is_some_and(|id| !progress.is_source_blocked(&plan, id));
         let readable = covered.sources.iter().filter(|(name, _)| is_readable(name));
         let of_logs = readable.map(|(_, source)| source.complete_until).min().unwrap_or(Some(clock::wall()));
         let of_topics = topics.iter().map(|(_, time)| *time).min();

@@ -155,7 +155,7 @@ pub(super) fn holders(replicas: &ReplicaView, remote_reads: &Arc<dyn RemoteReads
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LocalReplicas {
     Preferred,
-    /// They may lack records of a source with a fault.
+    /// The local replicas may lack records of a source with a fault.
     Avoided,
 }
 

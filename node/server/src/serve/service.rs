@@ -148,8 +148,9 @@ pub(super) fn read_status(error: ReadError) -> Status {
 
 /// Like [`read_status`], and adds the reason if a partition is halted.
 pub(super) fn read_status_with_halt(node: &Node, caller: &CallerIdentity, error: ReadError) -> Status {
+    let has_own_cause = matches!(error, ReadError::UnreadableSource { .. });
     let status = read_status(error);
-    match CallerRights::new(caller, &node.router.plan(), SEEING).halt_reason(node) {
+    match CallerRights::new(caller, &node.router.plan(), SEEING).halt_reason(node).filter(|_| !has_own_cause) {
         Some(why) => {
             Status::with_metadata(status.code(), format!("{}: {why}", status.message()), status.metadata().clone())
         }

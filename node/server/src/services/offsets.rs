@@ -46,9 +46,12 @@ impl NodeServices {
         Ok(ends)
     }
 
-    /// The end offsets of the partitions that are not blocked.
+    /// The end offsets of the partitions that can reach them.
     pub(crate) async fn readable_ends(&self) -> Result<OffsetVector, LogError> {
-        self.ends_of(self.progress.readable_partitions()).await
+        let plan = self.plans.latest();
+        let mut partitions = self.partitions();
+        partitions.retain(|partition| !self.progress.is_stalled(&plan, *partition));
+        self.ends_of(partitions).await
     }
 
     /// Fails if a partition of the source has halted, or if the source has a fault.

@@ -70,18 +70,20 @@ pub(super) async fn evaluate(
     for view in sink.views.iter().filter(|view| view.is_joined) {
         let Err(error) = look_up(context, evaluator, view, &mut outcomes).await else { continue };
         tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
-        if let ReadError::Loading { table, .. } = error {
-            // Show in the node's status that the sink is waiting for this table.
-            let mut loading = context.loading.lock();
-            let obstacle =
-                loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
-            obstacle.report(format!("table `{table}`, which sink `{}` reads", sink.name), "see `featuregrid tables`");
-        }
+        let (awaited, help) = match error {
+            ReadError::Loading { table, .. } => (format!("table `{table}`"), "see `featuregrid tables`"),
+            ReadError::UnreadableSource { name } => (format!("source `{name}`"), "see docs/operate/recovery.md"),
+            _ => return Vec::new(),
+        };
+        // Show in the node's status what the sink is waiting for.
+        let mut loading = context.loading.lock();
+        let obstacle = loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
+        obstacle.report(format!("{awaited}, which sink `{}` reads", sink.name), help);
         return Vec::new();
     }
 
-    // All lookups have succeeded, so the sink no longer waits for a table.
-    if may_read_tables && !outcomes.is_empty() {
+    // All lookups have succeeded, so the sink no longer waits.
+    if !outcomes.is_empty() {
         let mut loading = context.loading.lock();
         if let Some(obstacle) = loading.remove(&sink.name) {
             obstacle.clear();
@@ -133,6 +135,15 @@ async fn look_up(
     view: &SinkView,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
+    // A record has no staleness, so it must not have the frozen values of another source.
+    let plan = &evaluator.plan;
+    let is_blocked = |source| services.progress.is_source_blocked(plan, source);
+    let sources = plan.reads().stored_views(view.view).map(|view| view.source);
+    let mut of_events = sources.filter(|source| !plan.sources.has_table_log(*source));
+    if let Some(source) = of_events.find(|source| is_blocked(*source) && !is_blocked(evaluator.sink.source)) {
+        return Err(ReadError::UnreadableSource { name: plan.sources[source].name.clone() });
+    }
+
     let events = ends_of_events(outcomes.iter().filter_map(|outcome| with_keys(view, outcome)));
     match table_waits.offsets(&services.progress, &evaluator.plan, view.view, &events).await {
         Ok(table_offsets) => {

@@ -159,6 +159,25 @@ impl IngestProgress {
         self.faults.contains(partition.source()) || self.halted(partition).is_some()
     }
 
+    /// Whether a partition of the source is blocked. A derived source also depends on its parent and on its lookups.
+    #[must_use]
+    pub fn is_source_blocked(&self, plan: &Plan, source: SourceId) -> bool {
+        if !self.halted.load(Ordering::Relaxed) && !self.faults.has_seen_any() {
+            return false;
+        }
+        let has_blocked = |source| self.partitions_of(source).into_iter().any(|partition| self.is_blocked(partition));
+        has_blocked(source)
+            || has_blocked(plan.sources.root_source(source))
+            || plan.derivations().looked_up(source).any(|view| self.is_source_blocked(plan, view.source))
+    }
+
+    /// Whether the partition is blocked, or belongs to a derived source whose loader waits for a blocked one.
+    #[must_use]
+    pub fn is_stalled(&self, plan: &Plan, partition: PartitionId) -> bool {
+        let source = partition.source();
+        self.is_blocked(partition) || (plan.sources.is_derived(source) && self.is_source_blocked(plan, source))
+    }
+
     /// Records the fault of a source, or its end. Returns whether that is news.
     pub fn set_fault(&self, source: SourceId, fault: Option<SourceFault>) -> bool {
         let has_changed = self.faults.set(source, fault);

@@ -40,6 +40,11 @@ impl SourceFaults {
     }
 
     #[must_use]
+    pub fn sources(&self) -> BTreeSet<SourceId> {
+        self.state.read().current.keys().copied().collect()
+    }
+
+    #[must_use]
     pub fn contains(&self, source: SourceId) -> bool {
         self.has_seen_any() && self.state.read().current.contains_key(&source)
     }

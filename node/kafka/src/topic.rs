@@ -168,8 +168,9 @@ pub(super) fn faults_of(
     Ok(faults)
 }
 
-/// Waits until the brokers answer, and then for a limited time until the existing topics have leaders.
-pub async fn wait_for_leaders(cluster: &KafkaCluster, topics: &[String]) -> Result<(), LogError> {
+/// Waits until the brokers answer, and then for a limited time until the existing topics have leaders. Returns the
+/// topics that do not exist.
+pub async fn wait_for_leaders(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
     let mut first_answer = None;
     loop {
         let cluster = cluster.clone();
@@ -177,7 +178,8 @@ pub async fn wait_for_leaders(cluster: &KafkaCluster, topics: &[String]) -> Resu
         let faults = OutagePolicy::Wait.spawn_request(move || faults_of(&cluster, &topics)).await?;
         let waited = first_answer.get_or_insert_with(Instant::now).elapsed();
         if waited >= ELECTION_MAX || !faults.values().any(|kind| *kind == SourceFaultKind::NoLeader) {
-            return Ok(());
+            let missing = faults.into_iter().filter(|(_, kind)| *kind == SourceFaultKind::MissingTopic);
+            return Ok(missing.map(|(topic, _)| topic).collect());
         }
         tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
     }

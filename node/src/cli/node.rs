@@ -146,8 +146,10 @@ impl<'c> PreparedNode<'c> {
             _ => local_definitions?,
         };
         if waits_for_kafka && let Some(kafka) = available_kafka {
-            wait_for_topics(kafka, &new_topics(&plan, &store).await?).await?;
-            wait_for_leaders(kafka, &source_topics(&plan)).await?;
+            let missing = wait_for_leaders(kafka, &source_topics(&plan)).await?;
+            if !missing.is_empty() {
+                wait_for_topics(kafka, &new_topics(missing, &store).await?).await?;
+            }
         }
 
         let data = Arc::new(DataDir::open(data_path)?);
@@ -334,10 +336,9 @@ fn may_exist(store: &StoreSettings) -> bool {
     !matches!(&store.location, StoreLocation::Folder(path) if !path.exists())
 }
 
-/// The topics of `plan` that the cluster does not read yet. A start waits for these, because their producers may create
+/// Selects the topics that the cluster does not read yet. A start waits for these, because their producers may create
 /// them later. The loss of any other topic affects only its own views.
-async fn new_topics(plan: &Plan, store: &StoreSettings) -> anyhow::Result<Vec<String>> {
-    let mut topics = source_topics(plan);
+async fn new_topics(mut topics: Vec<String>, store: &StoreSettings) -> anyhow::Result<Vec<String>> {
     if may_exist(store)
         && let Some(text) = read_definitions_in_force(&*open(store).await?).await?
         && let Ok(stored) = DefinitionSet::of_text(text, "the control log").plan()

@@ -118,6 +118,11 @@ impl KafkaNodeFixture {
         self.status(&format!("{records} records"), |status| sum(status, "records") == records)
     }
 
+    fn wait_for_snapshots(&self) {
+        let run = FinishedCommand::of(&["snapshot", "wait", "--address", &self.address, "--wait", "5m"]);
+        assert_eq!(run.code, Some(0), "{}{}", run.stderr, self.log());
+    }
+
     fn wait_for_halt(&self, by: &str) -> Value {
         self.status(by, |status| status["partitions"][0]["halted"].as_str().is_some_and(|halted| halted.contains(by)))
     }
@@ -265,6 +270,7 @@ fn halted_partition_does_not_block_reads_or_other_topics() {
     };
     let spend = read(&served, "spend");
     let visiting = read(&served, "visiting");
+    served.wait_for_snapshots();
     payments.delete();
     let payments = TestTopic::create("halts", 1, &[]);
     served.wait_for_halt("deleted and created again");
@@ -278,7 +284,7 @@ fn halted_partition_does_not_block_reads_or_other_topics() {
     // The halt occurs before recovery is complete, and until then reads return a retryable error.
     served.status("the rest is read", |status| status["recovery"]["done"] == true);
     assert_eq!(features(&read(&served, "visiting")), features(&visiting));
-    assert_ne!(features(&read(&served, "spend")), features(&spend), "its topic is gone: it has nothing");
+    assert_eq!(features(&read(&served, "spend")), features(&spend), "what its snapshots have");
     fill(&visits, 7, 0..1, &[]);
     served.status("7 more", |status| status["partitions"][1]["records"] == 14);
     assert_ne!(features(&read(&served, "visiting")), features(&visiting), "the other topic is read on");
@@ -301,6 +307,7 @@ fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
     fill(&topic, 20, 0..1, &[]);
     let mut served = KafkaNodeFixture::start("recreated", &[]);
     served.wait_for_records(20);
+    served.wait_for_snapshots();
     topic.delete();
     let topic = TestTopic::create("recreated", 1, &[]);
     // More records than before, so the Kafka client sees no offset error.
@@ -313,8 +320,9 @@ fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
     served.stop();
 
     served.start_again(&[]);
-    let status = served.wait_for_halt("deleted and created again");
-    assert_eq!(sum(&status, "records"), 0, "nothing of the new topic is read: {status}");
+    served.wait_for_halt("deleted and created again");
+    let status = served.status("the snapshots are restored", |status| status["recovery"]["done"] == true);
+    assert_eq!(sum(&status, "records"), 20, "nothing of the new topic is read: {status}");
     served.stop();
 }
 

@@ -273,7 +273,7 @@ def test_event_that_arrives_after_its_import_is_stored_and_can_be_replayed(serve
     payments.events = [event for event in payments.events if event != delayed]
     node, file = start(servers, payments)
     first = servers.write_lines("first.jsonl", payments.between(end=payments.ago(3)))
-    assert "allowed_lateness" in node.command("import", "payments", first, "--until", iso(payments.ago(3))).stderr
+    assert "allowed_lateness" not in node.command("import", "payments", first, "--until", iso(payments.ago(3))).stderr
     pushed = node.command("push", "payments", json.dumps(delayed), "-o", "json")
     assert "--reason before_import" in pushed.stderr and json.loads(pushed.stdout)["late"]
     assert [it["reason"] for it in until("it is stored", lambda: node.json("dlq", "ls"))] == ["before_import"]

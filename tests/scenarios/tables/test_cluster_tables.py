@@ -239,8 +239,13 @@ def test_training_set_has_what_was_served_while_all_tables_changed(servers, shop
     change(random.Random(0))
     (changes := threading.Thread(target=keep_changing)).start()
     replies = []
+
+    def has_varied(name):
+        return len({reply["features"][name] for inputs, reply in replies if inputs["user_id"] == "u1"}) > 1
+
     try:
-        for number in range(1000):
+        while (number := len(replies)) < 1000 or not all(map(has_varied, ("payments", "foreign", "category", "churn"))):
+            assert not failures
             inputs = {"user_id": users[number % 20], "country": "FR"}
             [reply] = nodes[number % 3].json("get", "checkout", f"user_id={inputs['user_id']}", "--request=country=FR")
             replies.append((inputs | {"as_of": reply["effective_instant"], "tokens": reply["tokens"]}, reply))
@@ -248,8 +253,6 @@ def test_training_set_has_what_was_served_while_all_tables_changed(servers, shop
         done.set()
         changes.join()
     assert not failures
-    for name in ("payments", "foreign", "category", "churn"):
-        assert len({reply["features"][name] for inputs, reply in replies if inputs["user_id"] == "u1"}) > 1, name
 
     shop.sync()
     shop.pay([])
@@ -257,7 +260,7 @@ def test_training_set_has_what_was_served_while_all_tables_changed(servers, shop
     spine, served = (servers.write_lines("rows.jsonl", rows) for rows in zip(*replies, strict=True))
     flags = ["--spine", spine, "--views=checkout", "--compare", served, "-o", servers.path("table.parquet")]
     result = result_of("training-set", shop.file, "--events", shop.store, *flags)
-    assert (result["compared"], result["differing"]) == (5000, 0)
+    assert (result["compared"], result["differing"]) == (5 * len(replies), 0)
 
     # Files take the place of the history of their table.
     export = servers.write("merchants.csv", "merchant_id,category\n" + "".join(f"{it},new\n" for it in merchants))

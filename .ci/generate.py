@@ -17,7 +17,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 Schema = dict[str, Any]
 
 DEFINITIONS = "protocol/src/definition/schema.json"
-CLIENT_PROTOS = ("featuregrid", "admin", "status", "explain", "health", "sinks", "tables", "activity")
+CLIENT_PROTOS = ("featuregrid", "admin", "status", "explain", "health", "sinks", "sources", "tables", "activity")
 PROTO_FILES = [*(f"featuregrid/v1/{name}.proto" for name in CLIENT_PROTOS), "featuregrid/peer/v1/peer.proto"]
 # The maps of the schema in the order of the page, with their headings.
 HEADINGS = {

@@ -22,6 +22,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "featuregrid/v1/explain.proto",
         "featuregrid/v1/health.proto",
         "featuregrid/v1/sinks.proto",
+        "featuregrid/v1/sources.proto",
         "featuregrid/v1/status.proto",
         "featuregrid/v1/tables.proto",
         "featuregrid/peer/v1/peer.proto",

@@ -11,6 +11,7 @@
 //! - [`schemas`]: resolves the schema ids of records.
 //! - [`history`] archives events, and [`training`] computes past values from them.
 //! - [`backfill`]: which past events are read for new features, and when these are served.
+//! - [`resumption`]: where a stopped source continues.
 //! - [`sinks`]: which records leave the cluster.
 //! - [`joins`]: computes joined views from the results of other views.
 //! - [`tables`] copies topics and files to table logs, and [`listing`] selects the data files of a folder.
@@ -43,6 +44,7 @@ pub mod health;
 pub mod memory;
 pub mod ownership;
 pub mod replicas;
+pub mod resumption;
 pub mod sinks;
 #[cfg(feature = "host")]
 pub mod host;

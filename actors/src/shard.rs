@@ -170,6 +170,7 @@ impl Shard {
         // A range tracks its progress in a backfill like that in a partition, with an entry in `positions`. The new
         // range has nothing to read from backfills that are already over, so move those entries to their ends.
         lookup_marks::pass_ended_backfills(&self.layout.plan, &mut positions);
+        self.layout.plan.skip_lost_records(&mut positions);
         // Incremental snapshots track changes from these positions on.
         let generation_starts = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);

@@ -50,6 +50,7 @@ mod sim;
 mod sinks;
 mod tables;
 mod snapshot;
+mod sources;
 mod state;
 mod status;
 mod store;
@@ -180,7 +181,7 @@ enum CliCommand {
     TrainingSet(training_set::TrainingSetArguments),
     /// Show how far a node has read, its state and its accounting.
     ///
-    /// Exit code 0 only if the accounting holds and no partition is halted.
+    /// Exit code 0 only if the accounting holds, no partition is halted and no source is stopped.
     Status(status::StatusArguments),
     /// List the nodes of a cluster.
     Members(members::MembersArguments),
@@ -218,6 +219,11 @@ enum CliCommand {
     /// Without a command: state, lag, counts and last error of each sink, over all nodes. Counts begin with the process
     /// of each node. Exit code 1 if a sink is stopped.
     Sinks(sinks::SinksArguments),
+    /// List the sources; stop, resume or purge one.
+    ///
+    /// Without a command: state, topic, Kafka offsets and gaps of each source of events, and the removed sources and
+    /// tables whose past is still stored.
+    Sources(sources::SourcesArguments),
     /// Show the state of the tables, or wait until one has what its source has.
     ///
     /// Without a command: source, state and lag of each table, and why its loader waits or refuses. Sources with
@@ -386,6 +392,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Drain(arguments) => block_on(members::drain(arguments)),
         CliCommand::Status(arguments) => block_on(status::run(arguments)),
         CliCommand::Sinks(arguments) => block_on(sinks::run(arguments)),
+        CliCommand::Sources(arguments) => block_on(sources::run(arguments)),
         CliCommand::Tables(arguments) => block_on(tables::run(arguments)),
         CliCommand::Erase(arguments) => block_on(erase::run(arguments)),
         CliCommand::Dlq(command) => block_on(dlq::run(command)),

@@ -20,6 +20,7 @@ use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId
 use crate::import::ImportChange;
 use crate::plan::LostRows;
 use crate::position::{ActivationPoint, OffsetVector};
+use crate::source_change::SourceChange;
 use crate::time::Timestamp;
 
 /// A numbered, immutable entry. State depends only on these entries and the events.
@@ -88,9 +89,29 @@ pub enum ControlChange {
     LostRows { definitions: String, source: SourceId, lost: LostRows },
     /// Like [`Self::Erase`], while the sources in `unread` could not be read to their ends.
     EraseUnread { definitions: String, request: Box<ErasureRequest>, unread: BTreeSet<SourceId> },
+    /// Stops, resumes or purges sources. `definitions` repeats the active text.
+    Sources { definitions: String, change: SourceChange },
 }
 
 impl ControlChange {
+    /// Whether an aborted attempt must not be repeated, because the entry describes loaders or snapshots that may have
+    /// advanced since.
+    #[must_use]
+    pub fn is_single_attempt(&self) -> bool {
+        self.erasure().is_some() || self.is_resume()
+    }
+
+    #[must_use]
+    pub fn is_resume(&self) -> bool {
+        matches!(self, Self::Sources { change: SourceChange::Resume(_), .. })
+    }
+
+    /// Whether the entry builds on the stored manifests, which therefore must not change during its hold.
+    #[must_use]
+    pub fn freezes_manifests(&self) -> bool {
+        matches!(self, Self::Split { .. }) || self.is_resume()
+    }
+
     /// Entry 0 of a cluster at `level`.
     #[must_use]
     pub fn genesis(level: FormatLevel, ranges: u32, v0: OffsetVector, definitions: String) -> Self {
@@ -190,6 +211,7 @@ impl ControlChange {
             Self::Import { .. } | Self::Fill { .. } | Self::Erase { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
             Self::LostRows { .. } => FormatLevel::LOST_ROWS,
             Self::EraseUnread { .. } => FormatLevel::UNREAD_ERASURES,
+            Self::Sources { .. } => FormatLevel::SOURCE_CHANGES,
         }
     }
 
@@ -208,6 +230,7 @@ impl ControlChange {
         | Self::Erase { definitions, .. }
         | Self::EraseUnread { definitions, .. }
         | Self::LostRows { definitions, .. }
+        | Self::Sources { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -225,6 +248,7 @@ impl ControlChange {
         | Self::Erase { definitions, .. }
         | Self::EraseUnread { definitions, .. }
         | Self::LostRows { definitions, .. }
+        | Self::Sources { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -254,6 +278,7 @@ impl ControlChange {
             | Self::Erase { .. }
             | Self::EraseUnread { .. }
             | Self::LostRows { .. }
+            | Self::Sources { .. }
             | Self::Amendment { .. } => &NONE,
         }
     }

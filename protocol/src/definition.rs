@@ -4,8 +4,10 @@
 //! layout of state). Each continues after an error where possible, so that one run reports all errors.
 //!
 //! - Input: users provide a `set` of files, which `merge` and `variables` turn into the one text that `entry` compiles.
-//! - Changes: `change` and `side_effects` compare two plans, and `running` checks a change for a running cluster.
-//! - Control log: `activation` computes the plan after each entry, and `log_compiler` caches the compilations.
+//! - Changes: `change` and `side_effects` compare two plans, and `running` and `removal` check a change for a running
+//!   cluster.
+//! - Control log: `activation` and `source_changes` compute the plan after each entry, and `log_compiler` caches the
+//!   compilations.
 //! - Teams: `owned` replaces the `objects` of one owner, and `rights` limits who may change them. `metadata` reads
 //!   owners and descriptions, and `redefinition` guards protected features.
 //! - Features: `written` finds the source text of a feature, and `meaning` builds a canonical text of its semantics.
@@ -23,11 +25,13 @@ mod metadata;
 mod objects;
 mod owned;
 mod redefinition;
+mod removal;
 mod rights;
 mod running;
 mod set;
 mod shape;
 mod side_effects;
+mod source_changes;
 mod text_limit;
 mod variables;
 mod version;

@@ -57,6 +57,14 @@ number_id!(
     Nonce(u64), "x"
 );
 
+impl SourceId {
+    /// Whether no source can have this id, because its partitions are those of backfills.
+    #[must_use]
+    pub const fn is_reserved(self) -> bool {
+        self.0 & SOURCES_MAX as u16 != 0
+    }
+}
+
 /// A partition of a source: the source id in the high bits, the partition number in the low bits. Positions of all
 /// sources thus fit one ordered map with small keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -66,8 +74,8 @@ impl PartitionId {
     const NUMBER_BITS: u32 = 20;
     /// How many partitions a log may have.
     pub const NUMBERS: u32 = 1 << Self::NUMBER_BITS;
-    /// The first id after the partitions of all sources. See `backfill`.
-    const FIRST_BACKFILL: u32 = SOURCES_MAX as u32 * Self::NUMBERS;
+    /// The bit of the source id that marks the partition of a backfill. See `backfill`.
+    const BACKFILL_BIT: u32 = SOURCES_MAX as u32 * Self::NUMBERS;
 
     /// `None` if the source id or the partition number is too large.
     #[must_use]
@@ -104,22 +112,22 @@ impl PartitionId {
         self.number() == Self::NUMBERS - 1
     }
 
-    /// The virtual partition whose position records how far a backfill has read this partition. The id lies above those
-    /// of all sources.
+    /// The virtual partition whose position records how far a backfill has read this partition. Its source id is
+    /// reserved.
     #[must_use]
     pub const fn backfill(self) -> Self {
-        Self(self.0 + Self::FIRST_BACKFILL)
+        Self(self.0 | Self::BACKFILL_BIT)
     }
 
     #[must_use]
     pub const fn is_backfill(self) -> bool {
-        self.0 >= Self::FIRST_BACKFILL
+        self.0 & Self::BACKFILL_BIT != 0
     }
 
     /// The inverse of [`Self::backfill`].
     #[must_use]
     pub const fn live(self) -> Self {
-        Self(self.0 % Self::FIRST_BACKFILL)
+        Self(self.0 & !Self::BACKFILL_BIT)
     }
 }
 

@@ -63,6 +63,7 @@ pub mod schema;
 pub mod shared;
 pub mod sinks;
 pub mod snapshot;
+pub mod source_change;
 pub mod store_copy;
 pub mod table_log;
 pub mod time;

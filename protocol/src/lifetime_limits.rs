@@ -1,7 +1,7 @@
 //! The limits that a cluster uses up over its life, and that no deletion frees again.
 
 use crate::format_level::FormatLevel;
-use crate::limits::{ERASED_KEYS_MAX, SOURCES_MAX};
+use crate::limits::{ERASED_KEYS_MAX, SOURCES_EVER_MAX, SOURCES_MAX};
 use crate::plan::Plan;
 
 /// The alert `FeaturegridLifetimeLimitNear` has the same threshold.
@@ -10,7 +10,7 @@ const WARNING_PERCENT: u64 = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifetimeLimit {
     ErasedKeys,
-    /// Includes removed tables and derived sources, which keep their ids.
+    /// Includes tables and removed sources, which keep their ids.
     Sources,
     /// Includes imports and repairs.
     Backfills,
@@ -40,7 +40,10 @@ impl LifetimeLimit {
     pub fn usage(self, plan: &Plan, level: FormatLevel) -> LimitUsage {
         let (used, allowed) = match self {
             Self::ErasedKeys => (plan.erasures.key_count() as u64, ERASED_KEYS_MAX as u64),
-            Self::Sources => (plan.sources.len() as u64, SOURCES_MAX as u64),
+            Self::Sources => {
+                let allowed = if level >= FormatLevel::SOURCE_CHANGES { SOURCES_EVER_MAX } else { SOURCES_MAX };
+                (plan.sources.ids().filter(|id| !id.is_reserved()).count() as u64, allowed as u64)
+            }
             Self::Backfills => (plan.backfills.count, plan.backfills.count + plan.backfills.remaining(level)),
         };
         LimitUsage { limit: self, used, allowed }

@@ -62,6 +62,10 @@ pub const FRAME_BYTES: usize = 256 << 10;
 
 /// Sources of one project: each has its own log client and its own event-time clock.
 pub const SOURCES_MAX: usize = 64;
+/// Sources and tables in the life of a cluster. Each stays in every later plan, and its partitions in every snapshot.
+pub const SOURCES_EVER_MAX: usize = 256;
+/// All source ids are below this. Every second block of [`SOURCES_MAX`] ids is reserved for backfills.
+pub const SOURCE_IDS_END: usize = 2 * SOURCES_EVER_MAX - SOURCES_MAX;
 /// Lookups of a derived source. Each is a read for every event.
 pub const LOOKUPS_MAX: usize = 16;
 /// Length of a chain of lookups in which each supplies the key of the next.

@@ -294,6 +294,16 @@ mutations! {
     X5LoadsErased => "x5_loads_erased",
     /// The rows of a source with `row_key` are not deleted before an erasure.
     X8KeepsRows => "x8_keeps_rows",
+    /// A replica skips a gap from its own position, although its snapshot has another one.
+    M1ReplicaSkips => "m1_replica_skips",
+    /// Another topic gets the offsets directly after the stored positions.
+    M2ReusesOffsets => "m2_reuses_offsets",
+    /// The feed of a resumed partition does not begin anew.
+    M3FeedContinues => "m3_feed_continues",
+    /// A source is resumed although a snapshot has advanced since its place was found.
+    M4LateSnapshot => "m4_late_snapshot",
+    /// A range is restored from a manifest that was read before the snapshot from which its source was resumed.
+    M5OldSnapshot => "m5_old_snapshot",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

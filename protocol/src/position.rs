@@ -145,11 +145,17 @@ impl PartialEq for RecordFingerprint {
             (Some(mine), Some(theirs)) => mine == theirs,
             _ => self.checksum == other.checksum,
         };
-        self.offset == other.offset && self.leader_epoch == other.leader_epoch && has_same_checksum
+        let epochs = [self.leader_epoch, other.leader_epoch];
+        let has_same_epoch = self.leader_epoch == other.leader_epoch || epochs.contains(&Self::ANY_EPOCH);
+        self.offset == other.offset && has_same_epoch && has_same_checksum
     }
 }
 
 impl RecordFingerprint {
+    /// Equals every leader epoch. Marks the records of a mirror that other ranges have read from the original topic
+    /// (trace M3).
+    pub const ANY_EPOCH: i32 = i32::MIN;
+
     /// `parts` are the key and the payload of the record.
     #[must_use]
     pub fn new(
@@ -188,6 +194,12 @@ impl RecordFingerprint {
     pub fn matches(self, other: Self) -> bool {
         // Either side may be the one of level 4, so each is converted in turn.
         self == other || self.strict() == other || self == other.strict()
+    }
+
+    /// Whether `copy`, at any offset of any topic, has the timestamp, key and payload of this record.
+    #[must_use]
+    pub fn is_copied_by(self, copy: Self) -> bool {
+        self.checksum == copy.checksum || self.checksum == copy.strict().checksum
     }
 
     /// Compares two fingerprints of the last record before the same offset. Returns the offset of `one` if both are
@@ -256,8 +268,7 @@ pub type RangePositions = BTreeMap<RangeId, PartitionPositions>;
 /// The offsets of the log's partitions, as in a token. Backfill partitions are omitted.
 #[must_use]
 pub fn offsets(positions: &PartitionPositions) -> OffsetVector {
-    // Backfill partitions sort after all others.
-    let live = positions.iter().take_while(|(partition, _)| !partition.is_backfill());
+    let live = positions.iter().filter(|(partition, _)| !partition.is_backfill());
     OffsetVector(live.map(|(partition, position)| (*partition, position.next)).collect())
 }
 

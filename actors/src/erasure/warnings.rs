@@ -36,7 +36,7 @@ pub fn shared_record_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<
 #[must_use]
 pub fn before_image_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
     let mut warnings = Vec::new();
-    for source in plan.sources.iter().filter(|source| source.has_topic()) {
+    for source in plan.sources.iter().filter(|source| source.has_topic() && !source.is_purged()) {
         let keys = source.past.keys.declared.iter().filter(|key| join_keys.contains(&key.join_key));
         let Some(image) = keys.flat_map(|key| key.fields(source)).find_map(FieldPlan::before_image) else { continue };
         let remedy = match source.before_readers().next() {

@@ -33,9 +33,8 @@ impl HaltReason {
         match self {
             Self::PrefixDiffers { .. } => "restart the node, and report this as a bug",
             Self::PositionsDiffer { .. } => "restore the ranges of this node from their snapshots",
-            Self::LogReplaced { .. } => "start a new cluster with another --store (without one, another --data)",
-            Self::RetentionPassed { .. } => {
-                "restore the range from a newer snapshot, or start a new cluster from the beginning of the log"
+            Self::LogReplaced { .. } | Self::RetentionPassed { .. } => {
+                "continue with `featuregrid sources resume`; see docs/operate/sources.md"
             }
         }
     }
@@ -50,7 +49,7 @@ mod tests {
         let halt = HaltReason::RetentionPassed { partition: PartitionId(3), next: 7, earliest: 9 };
         assert_eq!(
             halt.to_string(),
-            "p3: offset 7 is needed, but the log begins at 9; restore the range from a newer snapshot, or start a new cluster from the beginning of the log"
+            "p3: offset 7 is needed, but the log begins at 9; continue with `featuregrid sources resume`; see docs/operate/sources.md"
         );
     }
 }

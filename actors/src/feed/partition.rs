@@ -326,6 +326,23 @@ impl PartitionFeed {
         });
     }
 
+    /// Begins anew with these ranges, after the partition has been resumed. What was read or requested before may be
+    /// from another topic. The ranges get new generations, so that frames in flight are refused (trace M3).
+    pub fn restart(&mut self, now: Timestamp, ranges: &RangePositions, start: Offset, actions: &mut Vec<FeedAction>) {
+        if enabled(Mutation::M3FeedContinues) {
+            return;
+        }
+
+        let attached: RangeSet = self.attached().flat_map(RangeSet::iter).collect();
+        self.detach(now, &attached, actions);
+        self.local_reader = None;
+        self.is_switching_to_local = false;
+        actions.push(FeedAction::StopReading);
+
+        self.subscribe_to(now, self.me.node, actions);
+        self.attach(now, ranges, start, actions);
+    }
+
     /// Stops following these ranges.
     pub fn detach(&mut self, now: Timestamp, set: &RangeSet, actions: &mut Vec<FeedAction>) {
         self.with_receiver(now, actions, |receiver, out| receiver.drop_ranges(now, set, out));
@@ -425,6 +442,13 @@ impl PartitionFeed {
 
     /// Handles a message from a receiver. Any subscription makes this node start reading the partition.
     fn on_to_reader(&mut self, now: Timestamp, message: ToReader, actions: &mut Vec<FeedAction>) {
+        if let ToReader::Subscribe(request) = &message
+            && self.is_before_resumption(request.position.next)
+        {
+            // The request was sent before the source was resumed. Reading from there would halt the partition.
+            return;
+        }
+
         if self.local_reader.is_none()
             && let ToReader::Subscribe(request) = &message
         {
@@ -437,6 +461,15 @@ impl PartitionFeed {
         let mut out = Vec::new();
         local_reader.sender.on_message(now, message, &mut out);
         self.from_sender.extend(out);
+    }
+
+    /// Whether the partition was resumed at a later offset than `next`.
+    fn is_before_resumption(&self, next: Offset) -> bool {
+        let partition = self.origin.partition;
+        let Some(source) = self.history.latest().plan.source(partition.source()) else { return false };
+        let stream = source.stream();
+        let is_skipped = stream.skips.get(&partition).is_some_and(|skip| next < skip.next);
+        is_skipped || stream.binding.as_ref().is_some_and(|binding| next < binding.of(partition).from)
     }
 
     /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.

@@ -84,7 +84,9 @@ impl ReaderSelection {
         }
 
         let has_waited = self.assigned_ticks >= self.settle_ticks && self.backoff_ticks == 0;
-        let is_caught_up = is_joined && next.saturating_add(LAG_MAX) >= end;
+        // A node that cannot read the partition itself keeps trying, because only a reader learns what is wrong.
+        let is_advancing = self.stalled_ticks < STALL_TICKS_MAX;
+        let is_caught_up = is_joined && is_advancing && next.saturating_add(LAG_MAX) >= end;
         let is_ready = has_waited && is_caught_up;
 
         let Some(assigned) = placed else { return self.me };

@@ -175,7 +175,7 @@ impl Actor for ShardActor {
                 if let Some(range) = failed_ranges.first() {
                     // Fail, so that the restarted shard replays the log and activates the plan at the right offsets.
                     return Err(format!(
-                        "range {range} was read past an activation of definitions, or its backfill was not complete"
+                        "range {range} was read past an activation of definitions, its backfill was not complete, or it cannot continue with a resumed source"
                     )
                     .into());
                 }

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::position::all_offsets;
 use featuregrid_protocol::range::RangeId;
 
 use crate::ownership::control::ActivationHistory;
-use crate::shard::Shard;
+use crate::shard::{InstallError, Shard};
 use crate::snapshot::{RangeLoader, RebuildError};
 
 /// The snapshot from which a range is restored.
@@ -40,6 +41,11 @@ impl InstallRequest {
 
         let mut positions = starts.clone();
         let loader = match manifest {
+            Some(manifest)
+                if history.latest().plan.has_resumed_after(manifest) && !enabled(Mutation::M5OldSnapshot) =>
+            {
+                return Err(InstallError::Outdated { range: *range }.into());
+            }
             Some(manifest) => {
                 positions.extend(manifest.positions.clone());
                 RangeLoader::new(empty_shard, manifest, parts, |index| history.plan(index).cloned(), &positions)?

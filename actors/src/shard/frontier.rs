@@ -6,7 +6,7 @@
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, t_max};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
@@ -14,9 +14,14 @@ use smallvec::SmallVec;
 type Clocks = SmallVec<[Timestamp; 2]>;
 
 fn clocks(positions: &PartitionPositions) -> Clocks {
-    // Partitions sort by source, so the last one has the highest source id. The ids that track backfills do not count.
-    let Some(last) = positions.keys().rfind(|partition| !partition.is_backfill()) else { return Clocks::new() };
-    (0..=last.source().0).map(|source| t_max(positions, SourceId(source))).collect()
+    let mut clocks = Clocks::new();
+    for (partition, position) in positions.iter().filter(|(partition, _)| !partition.is_backfill()) {
+        // Partitions sort by source, so the list only grows.
+        let source = usize::from(partition.source().0);
+        clocks.resize(source + 1, Timestamp::MIN);
+        clocks[source] = clocks[source].max(position.max);
+    }
+    clocks
 }
 
 /// The maximum event time of one source, or `Timestamp::MIN` if it has had no event.

@@ -59,8 +59,8 @@ pub enum InstallError {
         /// The index of the part; the base is 0.
         number: usize,
     },
-    /// A backfill has ended since the range's manifest was read.
-    #[error("range {range}: the snapshot is from before the end of a backfill; read its manifest again")]
+    /// A backfill has ended or a source was resumed since the range's manifest was read.
+    #[error("range {range}: the snapshot is from before the end of a backfill or a resume; read its manifest again")]
     Outdated { range: RangeId },
     /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]
@@ -100,6 +100,7 @@ impl Shard {
         // A range tracks its progress in a backfill as a position in a virtual partition, one for each real partition.
         // A backfill that has ended has nothing left to read, so move these positions past it.
         pass_ended_backfills(&state.layout.plan, &mut positions);
+        state.layout.plan.skip_lost_records(&mut positions);
         // Drop the event ids that are too old at the new positions. Ids are stored by real partition, which `live`
         // returns.
         for partition in positions.keys() {

@@ -51,6 +51,7 @@ impl Shard {
     /// Removes and returns the ranges that cannot switch, which must be restored from their snapshots:
     /// - A range that is already past `at`. The new columns would lack the rows that it has applied since then.
     /// - A range whose backfill is not complete.
+    /// - A range that cannot continue with a source that the plan resumes.
     ///
     /// See rule 6 of protocol B and trace G2 in `docs/internals/protocols.md`.
     #[must_use = "a removed range must no longer be fed"]
@@ -102,7 +103,7 @@ impl Shard {
     }
 
     /// Whether a range cannot switch to the plan `newer`, which is active from `at` on: the range has already applied
-    /// later rows under its older plan, or lacks rows of a backfill.
+    /// later rows under its older plan, lacks rows of a backfill, or is not where a resumed source continues.
     fn is_unfit(&self, range: RangeId, newer: &Plan, at: &OffsetVector) -> bool {
         let is_older = self.index(range).is_some_and(|index| index < newer.index);
         if !is_older {
@@ -111,9 +112,13 @@ impl Shard {
         let Some(positions) = self.positions(range) else { return false };
         // A backfill tracks its progress in partitions of its own, which `all_offsets` includes and `offsets` omits.
         // `a.covers(b)` means that `a` is at or past `b` in every partition.
-        let is_past = !at.covers(&offsets(positions)) && !mutations::enabled(Mutation::B7NoRestore);
+        // A skip passes no rows, and may have happened after the node reported its offsets.
+        let mut limit = OffsetVector(newer.skips().map(|(partition, skip)| (*partition, skip.next)).collect());
+        limit.raise(at);
+        let is_past = !limit.covers(&offsets(positions)) && !mutations::enabled(Mutation::B7NoRestore);
         let is_incomplete = !all_offsets(positions).covers(&newer.backfills.required);
-        is_past || (is_incomplete && !mutations::enabled(Mutation::G2IncompleteReplica))
+        let cannot_resume = !newer.admits_replica(range, positions) && !mutations::enabled(Mutation::M1ReplicaSkips);
+        is_past || cannot_resume || (is_incomplete && !mutations::enabled(Mutation::G2IncompleteReplica))
     }
 
     /// Activates `plan` for one range with an older index that was replayed up to the activation.
@@ -136,14 +141,14 @@ impl Shard {
         self.ranges[range_index].complete_scan(&mut self.slab);
         let state = &mut self.ranges[range_index];
         if state.layout.plan.index < layout.plan.index {
-            let has_ended_backfills = !layout.plan.backfills.ended.0.is_empty();
+            let moves_positions = !layout.plan.backfills.ended.0.is_empty() || layout.plan.skips().next().is_some();
             // The range's frontier has its log positions, and the newest event time (clock) of each source.
             let mut bounds = Vec::new();
             layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
             switch_state(state, &mut self.slab, layout, &bounds);
-            if has_ended_backfills {
-                // A backfill tracks its progress as positions in partitions of its own. Advancing the range to where it
-                // already is leaves the log positions alone, and moves those of each ended backfill to their end.
+            if moves_positions {
+                // Advancing the range to where it already is moves it past the records that are lost, and past each
+                // ended backfill, which tracks its progress as positions in partitions of its own.
                 let positions = self.frontiers.positions(state.frontier).clone();
                 self.advance_to(range, &positions);
             }

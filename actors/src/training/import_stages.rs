@@ -41,10 +41,10 @@ pub struct ServedImport {
     pub replaced_at: Option<ControlIndex>,
 }
 
-/// The import that a source has in a plan.
+/// The import that a source has in a plan. `source` is its stored name, here and in [`ImportStages::of`].
 #[must_use]
 pub fn import_of<'p>(plan: &'p Plan, source: &str) -> Option<&'p ImportedPast> {
-    plan.source(plan.sources.id_of(source)?)?.past.import.as_ref()
+    plan.source(plan.sources.id_of_stored(source)?)?.past.import.as_ref()
 }
 
 impl ImportStages {
@@ -54,12 +54,13 @@ impl ImportStages {
         // An import takes two consecutive entries of the control log: `before` begins it, and `activation` ends it.
         for (before, activation) in history.iter().zip(history.iter().skip(1)) {
             let Some(import) = import_of(&activation.plan, source) else { continue };
-            let was_running = before.plan.imports().running_import().is_some_and(|imported| imported.name == source);
+            let was_running =
+                before.plan.imports().running_import().is_some_and(|imported| imported.stored_name() == source);
             // An import runs as a backfill, which has switched if it was completed rather than cancelled.
             if was_running && activation.plan.backfills.has_switched(before.index) {
                 let is_addition = before.plan.backfill().is_some_and(BackfillPlan::is_addition);
                 stages.changes.push(ImportStep { index: activation.index, rows: import.rows(), is_addition });
-                let id = activation.plan.sources.id_of(source);
+                let id = activation.plan.sources.id_of_stored(source);
                 let offsets = activation.at.0.iter().filter(|(partition, _)| Some(partition.source()) == id);
                 stages.changed_at = offsets.map(|(partition, next)| (partition.number(), *next)).collect();
             }

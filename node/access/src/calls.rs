@@ -127,6 +127,24 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         "Admin/GetStatus" | "Admin/GetDefinitions" | "Admin/GetBackfill" | "Admin/GetUsage" | "Tables/ListTables" => {
             plain(STATUS)
         }
+        "Admin/ListSources" => plain(STATUS),
+        "Admin/StopSources" => inspected(OPERATE, |message| {
+            let v1::StopSourcesRequest { sources, all } = Message::decode(message)?;
+            Ok(CallDetails {
+                audience: all.then_some(OPERATE_ALL),
+                object: marked(&sources.join(","), &[("all", all)]),
+            })
+        }),
+        "Admin/ResumeSources" => inspected(OPERATE, |message| {
+            let v1::ResumeSourcesRequest { sources, all, allow_gap, complete, dry_run, .. } = Message::decode(message)?;
+            let marks = [("all", all), ("allow gap", allow_gap), ("complete", complete), ("dry run", dry_run)];
+            Ok(CallDetails { audience: all.then_some(OPERATE_ALL), object: marked(&sources.join(","), &marks) })
+        }),
+        // A removed source has no owner any more, so no limited grant covers it.
+        "Admin/PurgeSource" => inspected(CallAudience::Unlimited(&[Define]), |message| {
+            let v1::PurgeSourceRequest { source, dry_run } = Message::decode(message)?;
+            about(marked(&source, &[("dry run", dry_run)]))
+        }),
         "Tables/SyncTable" => inspected(STATUS, |message| {
             let v1::SyncTableRequest { table, compare, accept, prune, complete } = Message::decode(message)?;
             let object =
@@ -135,13 +153,14 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         }),
         "Sinks/ListSinks" | "Admin/GetFeatureHealth" => plain(CallAudience::Roles(&[Read, Operate])),
         "Admin/Apply" => inspected(DEFINE, |message| {
-            let v1::ApplyRequest { file, definitions, files, variables, only, dry_run, cancel, .. } =
+            let v1::ApplyRequest { file, definitions, files, variables, only, dry_run, cancel, remove_sources, .. } =
                 Message::decode(message)?;
             // The audit line identifies the applied definitions by a hash of their text and variables.
             let values = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
             let text = if files.is_empty() { definitions } else { files.into_iter().map(|file| file.text).collect() };
             let hash = format!("sha256 {}", hex::encode(sha256((text + &values.collect::<String>()).as_bytes())));
-            about(marked(&file, &[(&hash, !cancel), ("only", only), ("dry run", dry_run), ("cancel", cancel)]))
+            let removal = (&*format!("remove {}", remove_sources.join(",")), !remove_sources.is_empty());
+            about(marked(&file, &[(&hash, !cancel), ("only", only), removal, ("dry run", dry_run), ("cancel", cancel)]))
         }),
         "Admin/Import" => inspected(DEFINE, |message| {
             let v1::ImportRequest { source, dry_run, .. } = Message::decode(message)?;

@@ -66,7 +66,7 @@ struct MarkedEnd {
 }
 
 impl SourceHistory {
-    /// Opens the history of the source `name`. `served` is a plan of the cluster that wrote the history, and supplies
+    /// Opens the history with the stored `name`. `served` is a plan of the cluster that wrote the history, and supplies
     /// the source id under which bookmarks are stored. The plan is optional because a copy of the history may lack the
     /// control log.
     pub async fn open(
@@ -76,7 +76,7 @@ impl SourceHistory {
     ) -> Result<Self, StoreTimeoutError> {
         let mut history =
             Self { store: Arc::clone(store), name: name.to_owned(), partitions: BTreeMap::new(), damaged: Vec::new() };
-        let id = served.and_then(|plan| plan.sources.id_of(name));
+        let id = served.and_then(|plan| plan.sources.id_of_stored(name));
 
         // An end is raised after its files are written, and a start before its files are deleted. So the ends are read
         // before the days are listed, and the starts afterwards.
@@ -147,15 +147,16 @@ impl SourceHistory {
         }
     }
 
-    /// Like [`Self::open`], but a derived source that `plan` declares also gets the files of its parent from before its
-    /// start. A derived source is a copy of the parent's events with looked-up fields.
+    /// Like [`Self::open`], for the newest source of this `name`. A derived source that `plan` declares also gets the
+    /// files of its parent from before its start. A derived source is a copy of the parent's events with looked-up fields.
     pub async fn open_with_parent(
         store: &Arc<dyn ObjectStore>,
         name: &str,
         plan: &Plan,
         served: Option<&Plan>,
     ) -> Result<Self, StoreTimeoutError> {
-        let mut history = Self::open(store, name, served).await?;
+        let stored_name = |name| served.map_or(name, |served| served.sources.stored_name(name));
+        let mut history = Self::open(store, stored_name(name), served).await?;
         let derived = plan.sources.id_of(name).filter(|id| plan.derivations().derived_sources().contains(id));
         let Some(source) = derived.and_then(|id| plan.source(id)) else { return Ok(history) };
         let mut derivation_starts = source.past.derived.start.clone();
@@ -165,8 +166,7 @@ impl SourceHistory {
             return Ok(history);
         }
 
-        // For a derived source, `import_name` is the name of the parent.
-        let parent = Self::open(store, source.import_name(), served).await?;
+        let parent = Self::open(store, stored_name(source.root_name()), served).await?;
         for (number, start) in derivation_starts {
             let mut partition = history.partition(number);
             partition.inherit(parent.partition(number), start);

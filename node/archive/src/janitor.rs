@@ -2,10 +2,11 @@
 //!
 //! `retention` assigns a rule to every kind of object. A sweep keeps no state between its rounds: it decides from the
 //! store and the control log alone, so it survives restarts and changes of the coordinator, and two nodes may overlap.
-//! `history`, `segments`, `replaced` and `expired` contain the sweeps.
+//! `history`, `segments`, `replaced`, `purged` and `expired` contain the sweeps.
 
 mod expired;
 mod history;
+mod purged;
 mod replaced;
 mod retention;
 mod segments;

@@ -12,7 +12,7 @@ use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::catalog::SourceHistory;
@@ -54,8 +54,9 @@ impl HistoryReader {
     }
 
     #[must_use]
-    pub fn fills(&self, source: &str) -> StoredFills {
-        StoredFills { store: Arc::clone(&self.store), runtime: self.runtime.clone(), source: source.to_owned() }
+    pub fn fills(&self, source: &SourcePlan) -> StoredFills {
+        let source = source.stored_name().to_owned();
+        StoredFills { store: Arc::clone(&self.store), runtime: self.runtime.clone(), source }
     }
 
     /// The location of the store, for messages.
@@ -74,6 +75,11 @@ impl HistoryReader {
     pub fn catalog(&self, plan: &Plan, source: &str) -> anyhow::Result<SourceHistory> {
         let history =
             self.runtime.block_on(SourceHistory::open_with_parent(&self.store, source, plan, self.served_plan()?))?;
+        let served = self.served_plan()?.and_then(|served| served.source(served.sources.id_of(source)?));
+        anyhow::ensure!(
+            !served.is_some_and(SourcePlan::is_purged),
+            "the event history of `{source}` was purged; pass its events as --events {source}=PATH"
+        );
         history.damaged.iter().try_for_each(|damaged| self.tolerate(damaged))?;
         Ok(history)
     }
@@ -95,7 +101,9 @@ impl HistoryReader {
 
     /// The newest file of each partition of a source.
     pub fn last_files(&self, source: &str) -> anyhow::Result<Vec<ListedHistoryFile>> {
-        let history = self.runtime.block_on(SourceHistory::open(&self.store, source, self.served_plan()?))?;
+        let served = self.served_plan()?;
+        let stored_name = served.map_or(source, |plan| plan.sources.stored_name(source));
+        let history = self.runtime.block_on(SourceHistory::open(&self.store, stored_name, served))?;
         let mut files = Vec::new();
         for partition in history.partitions() {
             files.extend(self.runtime.block_on(partition.newest_first().next())?);
@@ -111,9 +119,14 @@ impl HistoryReader {
         self.runtime.block_on(file.fetch(&*self.store))
     }
 
-    /// How far the history is complete; empty if no node has recorded that.
-    pub fn coverage(&self) -> Result<HistoryCoverage, PastError> {
-        Ok(self.record(ObjectKey::HistoryCoverage)?.unwrap_or_default())
+    /// How far the history of the newest source of each name is complete; empty if no node has recorded that.
+    pub fn coverage(&self) -> anyhow::Result<HistoryCoverage> {
+        let mut coverage: HistoryCoverage = self.record(ObjectKey::HistoryCoverage)?.unwrap_or_default();
+        // Later sources come last, and so replace the earlier ones of their name.
+        for source in self.served_plan()?.into_iter().flat_map(|plan| &plan.sources) {
+            coverage.rename(source.stored_name(), &source.name);
+        }
+        Ok(coverage)
     }
 
     /// The backlog that the topics had at the cluster's first start. Empty if there was none, or if an earlier release

@@ -45,12 +45,12 @@ pub async fn verify_past(
     verified: &VerifiedFiles,
 ) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
     let mut check = PastCheck { store, found: Vec::new(), checked: verified.objects.clone() };
-    for source in &plan.sources {
-        let history = SourceHistory::open(store, &source.name, Some(plan)).await?;
+    for (_, source) in plan.sources.stored() {
+        let history = SourceHistory::open(store, source.stored_name(), Some(plan)).await?;
         for damaged in &history.damaged {
             check.report(damaged.clone());
         }
-        let ends = verified.history.sources.get(&source.name);
+        let ends = verified.history.sources.get(source.stored_name());
         for partition in history.partitions() {
             check.history(partition, ends.map_or(0, |ends| ends.end(partition.extent.number))).await?;
         }
@@ -137,12 +137,12 @@ impl PastCheck<'_> {
 
     async fn import(&mut self, source: &SourcePlan) -> Result<(), StoreTimeoutError> {
         let store = &**self.store;
-        let folder = format!("import/source={}", source.name);
+        let folder = format!("import/source={}", source.stored_name());
         let Some(import) = &self.note(&folder, open_import(store, source).await)?.flatten() else { return Ok(()) };
         let intervals = source.past.import.iter().flat_map(ImportedPast::intervals);
         let ids = intervals.filter(|interval| interval.rows() > 0).map(|interval| interval.id);
         // `open_import` has checked the indexes. In the key of an index, the file name is `None`.
-        self.checked.extend(ids.map(|id| ObjectKey::Import(source.name.clone(), id, None)));
+        self.checked.extend(ids.map(|id| ObjectKey::Import(source.stored_name().to_owned(), id, None)));
 
         let mut unchecked = Vec::new();
         for file in &import.index.files {
@@ -158,7 +158,8 @@ impl PastCheck<'_> {
     }
 
     /// Checks the lookups that a fill has stored for the past events of a derived source.
-    async fn fill(&mut self, SourcePlan { name, past, .. }: &SourcePlan) -> Result<(), StoreTimeoutError> {
+    async fn fill(&mut self, source: &SourcePlan) -> Result<(), StoreTimeoutError> {
+        let (name, past) = (source.stored_name(), &source.past);
         let store = &**self.store;
         // A pending source is not part of the served definitions.
         if past.is_pending {
@@ -168,7 +169,7 @@ impl PastCheck<'_> {
         let index = self.note("lookups", StoredFills::index(store, name, entry).await)?;
 
         let mut blocks: Vec<_> = index.unwrap_or_default().blocks.into_values().collect();
-        blocks.retain(|id| !self.checked.contains(&ObjectKey::LookupBlock(name.clone(), *id)));
+        blocks.retain(|id| !self.checked.contains(&ObjectKey::LookupBlock(name.to_owned(), *id)));
         for batch in blocks.chunks(BLOCKS_MAX) {
             for block in join_all(batch.iter().map(|id| StoredFills::block(store, name, *id))).await {
                 self.note("lookups", block)?;

@@ -99,7 +99,7 @@ pub trait EventLog: Send + Sync {
         None
     }
 
-    /// Adds the sources of `plan` that the log does not have yet.
+    /// Takes over the sources of `plan` and their topics, unless the log already follows a later plan.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
@@ -108,9 +108,9 @@ pub trait EventLog: Send + Sync {
     }
 
     /// The name of a partition's topic or log file.
-    fn name(&self, partition: PartitionId) -> &str;
+    fn name(&self, partition: PartitionId) -> String;
 
-    /// The id of a partition's topic; the default id if it is unknown.
+    /// The id of the first topic of a partition's source; the default id if it is unknown.
     fn topic(&self, partition: PartitionId) -> TopicId;
 
     /// The current ids of all topics, if the log supports ids.
@@ -143,7 +143,12 @@ pub trait EventLog: Send + Sync {
         Ok(None)
     }
 
-    /// Sets the id of a topic that could not be described, so that consumers notice if another topic takes its name.
+    /// A fault that the consumers of this process have met, and that [`Self::fault`] cannot see. Sends no request.
+    fn reader_fault(&self, _source: SourceId) -> Option<SourceFault> {
+        None
+    }
+
+    /// Sets the id of a source's first topic, which the brokers may not have any more.
     fn expect_topic(&self, _source: SourceId, _id: TopicId) {}
 
     /// Which offsets a partition holds.
@@ -154,7 +159,7 @@ pub trait EventLog: Send + Sync {
 
     /// The error for a reader that needs `wanted`, although the partition begins at `earliest`.
     fn expired(&self, partition: PartitionId, wanted: Offset, earliest: Offset) -> LogError {
-        LogError::Retention { topic: self.name(partition).to_owned(), partition, wanted, earliest }
+        LogError::Retention { topic: self.name(partition), partition, wanted, earliest }
     }
 
     /// Where these partitions end now.

@@ -116,9 +116,9 @@ impl<'a> ObjectExaminer<'a> {
     /// The history folders of the sources that neither have the keys nor pass their records on to a source with them.
     pub(crate) fn unconcerned_folders(&self) -> Vec<ObjectPrefix> {
         let roots: BTreeSet<SourceId> = self.concerned.iter().map(|id| self.plan.sources.root_source(*id)).collect();
-        let sources = self.plan.sources.with_ids();
+        let sources = self.plan.sources.stored();
         let unconcerned = sources.filter(|(id, _)| !self.concerned.contains(id) && !roots.contains(id));
-        unconcerned.map(|(_, source)| ObjectPrefix::history_of(&source.name)).collect()
+        unconcerned.map(|(_, source)| ObjectPrefix::history_of(source.stored_name())).collect()
     }
 
     /// Whether an object that begins at this offset can have a record of the keys, or must be read for mentions.
@@ -158,7 +158,7 @@ impl<'a> ObjectExaminer<'a> {
         // the source can have.
         let is_concerned =
             |id: &SourceId| self.fills.contains_key(id) || self.is_concerned(PartitionId::import(*id), 0);
-        let Some(source) = self.plan.sources.id_of(name).filter(is_concerned) else { return Ok(()) };
+        let Some(source) = self.plan.sources.id_of_stored(name).filter(is_concerned) else { return Ok(()) };
 
         let in_force = self.history.latest().plan.source(source).and_then(|source| source.past.derived.fill);
         let fills = self.fills.entry(source).or_insert_with(|| SourceFills::new(self.store, name));
@@ -204,7 +204,7 @@ impl<'a> ObjectExaminer<'a> {
             (ObjectKey::SinkFile(name, _), _) if let Some(sink) = self.sink(name) => sink.file(content),
             (ObjectKey::SinkDeadLetters(name, _), _) if let Some(sink) = self.sink(name) => sink.dead_letters(&content),
             (ObjectKey::LookupBlock(name, id), Some(search)) => {
-                let fills = self.plan.sources.id_of(name).and_then(|source| self.fills.get_mut(&source));
+                let fills = self.plan.sources.id_of_stored(name).and_then(|source| self.fills.get_mut(&source));
                 fills.context("the definitions lack its source")?.search(*id, &content, &search.mentions)
             }
             (ObjectKey::Health(..), Some(search)) => search.profiles::<HourProfiles>(&content),
@@ -226,8 +226,8 @@ impl<'a> ObjectExaminer<'a> {
     /// records.
     fn source(&self, name: &str) -> anyhow::Result<Option<SourceId>> {
         // A source that even the latest plan lacks is an error.
-        self.history.latest().plan.sources.id_of(name).context("the definitions lack its source")?;
-        Ok(self.plan.sources.id_of(name))
+        self.history.latest().plan.sources.id_of_stored(name).context("the definitions lack its source")?;
+        Ok(self.plan.sources.id_of_stored(name))
     }
 
     /// `self.plan`, with the record formats that were in force at `offset`.

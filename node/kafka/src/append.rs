@@ -23,7 +23,13 @@ impl KafkaLog {
         // After any record may have been written, an outage is reported as `Unconfirmed`, because a retry could
         // duplicate records.
         let mut may_be_written = false;
-        for (source, name) in self.topics.iter() {
+        let topics = self.verified_topics(records.iter().map(|record| record.source))?;
+        if let Some(record) = records.iter().find(|record| topics.get(record.source).is_none()) {
+            let what = format!("the topic of source {}", record.source);
+            return Err(LogError::Unavailable { what, why: "the source has none".to_owned(), help: "try again" });
+        }
+
+        for (source, name) in topics.iter() {
             // The records of this source, and for each the element of `positions` that receives its result.
             let (of_source, slots): (Vec<_>, Vec<_>) =
                 records.iter().zip(&mut positions).filter(|(record, _)| record.source == source).unzip();
@@ -33,14 +39,15 @@ impl KafkaLog {
 
             let appended = self.append_to(source, name, &of_source);
             let appended = appended.map_err(|error| if may_be_written { error.unconfirmed() } else { error })?;
-            for (slot, position) in slots.into_iter().zip(appended) {
-                *slot = position;
+            for (slot, Position { partition, offset }) in slots.into_iter().zip(appended) {
+                *slot = Position { partition, offset: topics.binding(partition).offset(offset) };
             }
             may_be_written = true;
         }
         Ok(positions)
     }
 
+    /// Returns the positions with Kafka's own offsets.
     fn append_to(&self, source: SourceId, topic: &str, records: &[&NewRecord]) -> Result<Vec<Position>, LogError> {
         let partitions = self.recent_partitions_of(source, topic)?;
         let outgoing: Vec<_> = records.iter().map(|record| outgoing(record, partitions.len() as u32)).collect();
@@ -79,7 +86,8 @@ impl KafkaLog {
     /// # Errors
     /// [`LogError::Unavailable`]: none was sent.
     pub fn append_dead_letters(&self, dead_letters: &[DeadLetterRecord<'_>]) -> Result<Vec<RecordDelivery>, LogError> {
-        let topic = self.topics.name(PartitionId(0));
+        let topics = self.topics.current();
+        let topic = topics.name(PartitionId(0));
         let partitions = self.recent_partitions_of(SourceId(0), topic)?.len() as u32;
         let outgoing = dead_letters.iter().map(|dead_letter| OutgoingRecord {
             partition: partitioner::partition(dead_letter.key.unwrap_or_default(), partitions) as i32,

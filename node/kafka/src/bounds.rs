@@ -6,14 +6,15 @@ use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::TopicPartitionList;
 
 use super::client::ConsumerClient;
-use super::{REQUEST_TIMEOUT, SourceTopics};
+use super::{BoundTopics, REQUEST_TIMEOUT};
 
-/// Fetches a partition's bounds from its leader; blocks. After topic creation or a broker failure the client's metadata
+/// Fetches a partition's bounds, in Kafka's own offsets, from its leader; blocks. After topic creation or a broker failure the client's metadata
 /// is stale, so this refreshes it and retries until the request timeout.
 ///
 /// # Errors
@@ -54,7 +55,7 @@ pub(super) fn bounds(
 /// [`LogError::Unavailable`], also while a leader is being chosen.
 pub(super) fn ends(
     client: &ConsumerClient,
-    topics: &SourceTopics,
+    topics: &BoundTopics,
     partitions: &[PartitionId],
 ) -> Result<OffsetVector, LogError> {
     if partitions.is_empty() {
@@ -76,9 +77,31 @@ pub(super) fn ends(
             let (Some(partition), rdkafka::Offset::Offset(end)) = (partition, element.offset()) else {
                 return Err(KafkaError::OffsetFetch(RDKafkaErrorCode::NoOffset));
             };
-            ends.0.insert(partition, end.max(0) as Offset);
+            ends.0.insert(partition, topics.end(partition, end.max(0) as Offset));
         }
         Ok(ends)
     };
     fetch().map_err(|error| client.unavailable(format!("the end offsets of {}", topics.names()), &error))
+}
+
+/// Finds the first offset whose log timestamp is at least `time`; blocks.
+pub(super) fn offset_at(
+    client: &ConsumerClient,
+    topics: &BoundTopics,
+    partition: PartitionId,
+    time: Timestamp,
+) -> Result<Option<Offset>, LogError> {
+    let topic = topics.name(partition);
+    let fetch = || -> Result<Option<Offset>, KafkaError> {
+        let millis = rdkafka::Offset::Offset(time.0.div_euclid(1000).max(0));
+        let mut request = TopicPartitionList::new();
+        request.add_partition_offset(topic, partition.number() as i32, millis)?;
+
+        let found = client.offsets_for_times(request, REQUEST_TIMEOUT)?;
+        let Some(element) = found.elements().pop() else { return Ok(None) };
+        element.error()?;
+        let rdkafka::Offset::Offset(offset) = element.offset() else { return Ok(None) };
+        Ok(Some(topics.binding(partition).offset(offset.max(0) as Offset)))
+    };
+    fetch().map_err(|error| client.unavailable(format!("an offset of {partition} of `{topic}`"), &error))
 }

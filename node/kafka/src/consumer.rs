@@ -9,6 +9,8 @@
 //! A new fetch starts at the last record that was already delivered. If that record has changed, the log was truncated
 //! or replaced, and the partition halts.
 //!
+//! The consumer maps Kafka's offsets to those of the source, and delivers nothing beyond the end of a stopped source.
+//!
 //! Each partition has a *cursor*, which holds the next offset and the *fingerprint* (offset, leader epoch and checksum)
 //! of the last delivered record.
 
@@ -22,9 +24,11 @@ use featuregrid_actors::feed::PartitionCursor;
 use featuregrid_base::log::{LastRecords, LogConsumer, LogError, LogEvent};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::position::RecordFingerprint;
+use featuregrid_protocol::source_change::PartitionBinding;
 use featuregrid_protocol::time::Timestamp;
 use rdkafka::consumer::Consumer;
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::TopicPartitionList;
 
 use super::batch::{BatchQueue, KafkaMessage, NoMessage, PollHandler};
@@ -32,13 +36,15 @@ use super::bounds::bounds;
 use super::client::{ConsumerClient, not_created};
 use super::fetch::PartitionFetch;
 use super::identity::{self, TopicIdChange};
-use super::{KafkaCluster, SourceTopics};
+use super::{BoundTopics, KafkaCluster, SourceTopics};
 
 /// After a longer time between polls, the process may have been suspended while a topic was re-created.
 const POLL_GAP_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct KafkaConsumer {
     topics: SourceTopics,
+    /// The topics with which the client was last updated.
+    bound: Arc<BoundTopics>,
     queue: BatchQueue,
     client: Arc<ConsumerClient>,
     fetches: BTreeMap<PartitionId, PartitionFetch>,
@@ -56,6 +62,7 @@ pub(super) struct KafkaConsumer {
 /// Processes the results of one poll.
 struct PollState<'h, 's> {
     topics: &'h SourceTopics,
+    bound: &'h BoundTopics,
     identities: &'h BTreeMap<SourceId, TopicId>,
     fetches: &'h mut BTreeMap<PartitionId, PartitionFetch>,
     polled_at: &'h mut Instant,
@@ -74,6 +81,7 @@ impl KafkaConsumer {
         let no_queue = || not_created(KafkaError::ClientCreation("the consumer has no queue".to_owned()));
         let mut consumer = Self {
             topics: topics.clone(),
+            bound: topics.current(),
             queue: BatchQueue::new(Arc::clone(&client), waker).ok_or_else(no_queue)?,
             client,
             fetches: BTreeMap::new(),
@@ -83,13 +91,59 @@ impl KafkaConsumer {
             identities,
             polled_at: Instant::now(),
         };
+        consumer.expect_bound_ids();
         consumer.assign(from)?;
         Ok(consumer)
     }
 
+    /// The id of a resumed source's topic replaces that of its first topic.
+    fn expect_bound_ids(&mut self) {
+        for (source, _) in self.bound.iter() {
+            let Some(topic) = self.bound.get(source).filter(|topic| topic.binding.resumed.is_some()) else { continue };
+            match topic.binding.id {
+                Some(id) => self.identities.insert(source, id),
+                None => self.identities.remove(&source),
+            };
+        }
+    }
+
+    /// Takes over the latest topics. The fetches of a source that has been resumed begin anew, even halted ones.
+    fn follow_topics(&mut self) -> Result<(), LogError> {
+        let latest = self.topics.current();
+        if Arc::ptr_eq(&latest, &self.bound) {
+            return Ok(());
+        }
+
+        let bound = Arc::clone(&self.bound);
+        let has_changed = |partition: &PartitionId| {
+            let resumed = |topics: &BoundTopics| topics.get(partition.source()).map(|topic| topic.binding.resumed);
+            resumed(&bound) != resumed(&latest)
+        };
+        self.idle_cursors.retain(|partition, _| !has_changed(partition));
+        let changed = Vec::from_iter(self.fetches.extract_if(.., |partition, _| has_changed(partition)));
+        // The client knows these partitions under the names of the earlier topics.
+        let unassigned = self.update_client();
+        if unassigned.is_err() {
+            self.fetches.extend(changed);
+            return unassigned;
+        }
+
+        self.bound = latest;
+        self.expect_bound_ids();
+        for (partition, fetch) in changed {
+            let fetch = self.new_fetch(partition, PartitionCursor::at(fetch.cursor.next(), None));
+            self.fetches.insert(partition, fetch);
+        }
+        Ok(())
+    }
+
+    fn new_fetch(&self, partition: PartitionId, cursor: PartitionCursor) -> PartitionFetch {
+        PartitionFetch::new(self.bound.name(partition), partition, self.bound.binding(partition), cursor)
+    }
+
     /// Makes the client fetch exactly the partitions that are ready for it.
     fn update_client(&mut self) -> Result<(), LogError> {
-        let ready = self.fetches.iter().filter(|(_, fetch)| fetch.is_fetching());
+        let ready = self.fetches.iter().filter(|(partition, fetch)| is_ready(&self.bound, **partition, fetch));
         let ready = ready.map(|(partition, _)| *partition);
         if ready.clone().eq(self.assigned.iter().copied()) {
             return Ok(());
@@ -99,7 +153,7 @@ impl KafkaConsumer {
         // A failed incremental change may have been applied in part, so the fallback replaces the whole assignment.
         let changed = self.change_to(&wanted).or_else(|_| self.client.assign(&self.list(wanted.iter())?));
         changed
-            .map_err(|error| self.client.unavailable(format!("the assignment of {}", self.topics.names()), &error))?;
+            .map_err(|error| self.client.unavailable(format!("the assignment of {}", self.bound.names()), &error))?;
         self.assigned = wanted;
         Ok(())
     }
@@ -118,9 +172,10 @@ impl KafkaConsumer {
         let mut list = TopicPartitionList::new();
         for partition in partitions {
             // A partition without a fetch is listed only to be unassigned, so its offset does not matter.
-            let offset = self.fetches.get(partition).map_or(0, |fetch| fetch.cursor.fetch_offset());
+            let offset =
+                self.fetches.get(partition).map_or(0, |fetch| fetch.binding.kafka_offset(fetch.cursor.fetch_offset()));
             let offset = rdkafka::Offset::Offset(offset as i64);
-            list.add_partition_offset(self.topics.name(*partition), partition.number() as i32, offset)?;
+            list.add_partition_offset(self.bound.name(*partition), partition.number() as i32, offset)?;
         }
         Ok(list)
     }
@@ -134,7 +189,7 @@ impl KafkaConsumer {
             // partition's first and end offsets to tell whether the log has changed, and that request blocks.
             fetch.resume(|| {
                 let client = Arc::clone(&self.client);
-                let topic = self.topics.name(partition).to_owned();
+                let topic = self.bound.name(partition).to_owned();
                 #[expect(clippy::disallowed_methods, reason = "one request, which the fetch joins")]
                 std::thread::Builder::new()
                     .name("log-bounds".to_owned())
@@ -151,10 +206,15 @@ impl LogConsumer for KafkaConsumer {
     }
 
     fn assign_after(&mut self, from: &[(PartitionId, Offset)], last: &LastRecords) -> Result<(), LogError> {
+        self.follow_topics()?;
         let wanted: BTreeMap<PartitionId, Offset> = from.iter().copied().collect();
+        let bound = Arc::clone(&self.bound);
+        let last_of = |partition: &PartitionId| {
+            PartitionFetch::checkable(bound.binding(*partition), last.get(partition).copied())
+        };
         // A fetch continues only if its partition is still wanted, and at the position that the fetch has reached.
         let is_interrupted = |partition: &PartitionId, fetch: &mut PartitionFetch| match wanted.get(partition) {
-            Some(next) => !fetch.cursor.is_at(*next, last.get(partition).copied()),
+            Some(next) => !fetch.cursor.is_at(*next, last_of(partition)),
             None => true,
         };
         for (partition, fetch) in self.fetches.extract_if(.., is_interrupted) {
@@ -164,14 +224,14 @@ impl LogConsumer for KafkaConsumer {
         self.update_client()?;
 
         for (partition, next) in wanted {
-            self.fetches.entry(partition).or_insert_with(|| {
-                let last_record = last.get(&partition).copied();
-                let cursor = match self.idle_cursors.remove(&partition) {
-                    Some(idle) if idle.is_at(next, last_record) => idle,
-                    _ => PartitionCursor::at(next, last_record),
-                };
-                PartitionFetch::new(self.topics.name(partition), partition, cursor)
-            });
+            if self.fetches.contains_key(&partition) {
+                continue;
+            }
+            let cursor = match self.idle_cursors.remove(&partition) {
+                Some(idle) if idle.is_at(next, last_of(&partition)) => idle,
+                _ => PartitionCursor::at(next, last_of(&partition)),
+            };
+            self.fetches.insert(partition, self.new_fetch(partition, cursor));
         }
         self.update_client()
     }
@@ -182,11 +242,18 @@ impl LogConsumer for KafkaConsumer {
     }
 
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+        self.follow_topics()?;
         self.resume_fetches()?;
-        let Self { topics, identities, fetches, polled_at, queue, paused, .. } = self;
-        queue.poll(wait, *paused, PollState { topics, identities, fetches, polled_at, sink });
+        let Self { topics, bound, identities, fetches, polled_at, queue, paused, .. } = self;
+        queue.poll(wait, *paused, PollState { topics, bound, identities, fetches, polled_at, sink });
 
-        for fetch in self.fetches.values_mut() {
+        for (partition, fetch) in &mut self.fetches {
+            let has_stopped = fetch.cursor.next() >= self.bound.limit(*partition);
+            if has_stopped && !fetch.has_reported_stop {
+                fetch.mark_progress();
+                sink(LogEvent::End(*partition, fetch.cursor.next()));
+            }
+            fetch.has_reported_stop = has_stopped;
             if let Some(error) = fetch.error.take() {
                 return Err(error);
             }
@@ -233,7 +300,7 @@ impl PollHandler for PollState<'_, '_> {
         }
 
         let Some(TopicIdChange { topic, is: new_id }) = identity::parse_id_change(text) else { return };
-        let Some(source) = self.topics.source(topic) else { return };
+        let Some(source) = self.bound.source(topic) else { return };
         let Some(old_id) = self.identities.get(&source).filter(|old_id| **old_id != new_id) else { return };
         for (partition, fetch) in self.fetches.iter_mut().filter(|(partition, _)| partition.source() == source) {
             fetch.halt(LogError::recreated(topic, *partition, *old_id, new_id));
@@ -241,23 +308,30 @@ impl PollHandler for PollState<'_, '_> {
     }
 
     fn on_message(&mut self, topic: &CStr, number: i32, found: Result<KafkaMessage<'_>, NoMessage<'_>>) {
-        let Some(partition) = self.topics.partition(topic.to_bytes(), number) else {
+        let Some(partition) = self.bound.partition(topic.to_bytes(), number) else {
             // These concern the consumer group, which reading does not need.
             tracing::debug!(error = ?found.err(), "librdkafka");
             return;
         };
         let Some(fetch) = self.fetches.get_mut(&partition).filter(|fetch| fetch.is_fetching()) else { return };
+        let binding = fetch.binding;
+        let limit = self.bound.limit(partition);
 
         match found {
-            Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
+            Ok(message) if binding.offset(message.offset as Offset) < fetch.cursor.next() => {
                 let has_topic_id = self.identities.contains_key(&partition.source());
                 check_redelivered(fetch, &message, has_topic_id);
             }
+            Ok(message) if binding.offset(message.offset as Offset) >= limit => {
+                fetch.cursor.advance_to(limit);
+                // The limit may be lifted before the next poll, and this record must then be fetched again.
+                fetch.restart();
+            }
             Ok(message) => {
-                fetch.cursor.advance_to(message.offset as Offset + 1);
-                let record = record(&message);
+                let record = record(&message, binding);
+                fetch.cursor.advance_to(record.offset + 1);
                 // Of a partition's consecutive records in the batch, only the last one needs a fingerprint.
-                if message.ends_run
+                if (message.ends_run || fetch.cursor.next() == limit)
                     && let Some(last) = record.fingerprint(FormatLevel::NEWEST)
                 {
                     fetch.cursor.set_last(last);
@@ -266,15 +340,26 @@ impl PollHandler for PollState<'_, '_> {
                 (self.sink)(LogEvent::Record(partition, record));
             }
             Err(NoMessage::End(end)) => {
-                if let Err(change) = fetch.cursor.reach_end(end.max(0) as Offset) {
+                if let Err(change) = fetch.cursor.reach_end(self.bound.end(partition, end.max(0) as Offset)) {
                     return fetch.on_change(change);
                 }
                 fetch.mark_progress();
                 (self.sink)(LogEvent::End(partition, fetch.cursor.next()));
             }
-            Err(NoMessage::Error(code, reason)) => fetch.on_error(code, &reason.to_string_lossy()),
+            Err(NoMessage::Error(code, reason)) => {
+                if code == RDKafkaErrorCode::TopicAuthorizationFailed {
+                    fetch.denial = Some(self.topics.deny(partition.source()));
+                }
+                fetch.on_error(code, &reason.to_string_lossy());
+            }
         }
     }
+}
+
+/// Whether the client should fetch a partition now.
+fn is_ready(topics: &BoundTopics, partition: PartitionId, fetch: &PartitionFetch) -> bool {
+    let is_verified = topics.get(partition.source()).is_some_and(|topic| !topic.is_unverified);
+    fetch.is_fetching() && is_verified && fetch.cursor.next() < topics.limit(partition)
 }
 
 /// Compares a record that was delivered before with its earlier fingerprint, and tells the fetch if the two differ.
@@ -282,26 +367,28 @@ fn check_redelivered(fetch: &mut PartitionFetch, message: &KafkaMessage<'_>, has
     // Without a topic id, only the timestamp reveals a topic that was re-created and refilled with the same records.
     // Such a topic therefore uses the older fingerprint of format level 3, which always covers the timestamp.
     let level = if has_topic_id { FormatLevel::NEWEST } else { FormatLevel::THREE };
-    let Some(fingerprint) = record(message).fingerprint(level) else { return };
+    let Some(fingerprint) = record(message, fetch.binding).fingerprint(level) else { return };
     if let Err(change) = fetch.cursor.check_repeated(fingerprint) {
         fetch.on_change(change);
     }
 }
 
 /// A message as a record; payload bytes stay where librdkafka has them.
-fn record<'m>(message: &'m KafkaMessage<'_>) -> RawRecord<'m> {
+fn record<'m>(message: &'m KafkaMessage<'_>, binding: PartitionBinding) -> RawRecord<'m> {
     // A producer may leave the timestamp out, which `Timestamp::MAX` denotes. The wall clock cannot replace the
     // timestamp, because replays must agree.
     let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
     let KafkaMessage { offset, payload, admit, key, .. } = *message;
     let headers = RecordHeaders::new(&message.headers);
+    let offset = binding.offset(offset as Offset);
+    let is_foreign = offset < binding.foreign_before;
     RawRecord {
-        offset: offset as Offset,
+        offset,
         log_timestamp,
         admit,
         payload,
         key,
         headers,
-        leader_epoch: Some(message.leader_epoch()),
+        leader_epoch: Some(if is_foreign { RecordFingerprint::ANY_EPOCH } else { message.leader_epoch() }),
     }
 }

@@ -1,6 +1,7 @@
 //! The state machine for fetching one Kafka partition. After an error of the client, the partition is either retried
 //! with a backoff, or halted because the log has lost or replaced records.
 
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -8,6 +9,8 @@ use featuregrid_actors::feed::{LogChange, PartitionCursor};
 use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::position::RecordFingerprint;
+use featuregrid_protocol::source_change::PartitionBinding;
 use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::client::help_for;
@@ -28,6 +31,8 @@ enum Phase {
 pub(super) struct PartitionFetch {
     topic: String,
     partition: PartitionId,
+    /// Maps Kafka's offsets to those of `cursor`.
+    pub(super) binding: PartitionBinding,
     /// The next offset, and the last delivered record, against which the log is checked for changes.
     pub(super) cursor: PartitionCursor,
     phase: Phase,
@@ -35,11 +40,34 @@ pub(super) struct PartitionFetch {
     backoff: Option<RetryBackoff>,
     /// The error that the consumer has yet to return.
     pub(super) error: Option<LogError>,
+    /// Held from a refusal by the brokers until the next progress.
+    pub(super) denial: Option<Arc<()>>,
+    /// Whether the end of a stopped source has been delivered.
+    pub(super) has_reported_stop: bool,
 }
 
 impl PartitionFetch {
-    pub(super) fn new(topic: &str, partition: PartitionId, cursor: PartitionCursor) -> Self {
-        Self { topic: topic.to_owned(), partition, cursor, phase: Phase::Fetching, backoff: None, error: None }
+    pub(super) fn new(topic: &str, partition: PartitionId, binding: PartitionBinding, cursor: PartitionCursor) -> Self {
+        let mut fetch = Self {
+            topic: topic.to_owned(),
+            partition,
+            binding,
+            cursor,
+            phase: Phase::Fetching,
+            backoff: None,
+            error: None,
+            denial: None,
+            has_reported_stop: false,
+        };
+        if cursor.next() < binding.from {
+            fetch.on_change(LogChange::Expired { earliest: binding.from });
+        }
+        fetch
+    }
+
+    /// The fingerprint that a fetch can check. A record from another topic has no known place in this one.
+    pub(super) fn checkable(binding: PartitionBinding, last: Option<RecordFingerprint>) -> Option<RecordFingerprint> {
+        last.filter(|last| last.offset >= binding.foreign_before)
     }
 
     /// Whether the messages of the client are valid. If not, the partition must be unassigned before [`Self::resume`].
@@ -53,6 +81,7 @@ impl PartitionFetch {
 
     pub(super) fn mark_progress(&mut self) {
         self.backoff = None;
+        self.denial = None;
     }
 
     /// Discards what was fetched, and fetches again from the last record.
@@ -65,7 +94,7 @@ impl PartitionFetch {
     pub(super) fn on_error(&mut self, code: Code, reason: &str) {
         match (code, truncation_offset(reason)) {
             // Offset resets are disabled, so the client reports a rejected offset with this error code.
-            (Code::AutoOffsetReset, Some(end)) => self.conclude(self.cursor.check_truncation(end)),
+            (Code::AutoOffsetReset, Some(end)) => self.conclude(self.cursor.check_truncation(self.binding.offset(end))),
             (Code::AutoOffsetReset, None) => self.phase = Phase::OutOfRange(None),
             // Every error needs a new fetch. After a wrong CRC the client would continue with the next batch, and after
             // other errors nothing would show that a quiet partition has recovered.
@@ -85,7 +114,9 @@ impl PartitionFetch {
                 let Some(finished) = request.take_if(|request| request.is_finished()) else { return };
                 match finished.join() {
                     Ok(Ok(bounds)) => {
-                        let checked = self.cursor.check_bounds(bounds.earliest, bounds.end);
+                        let checked = self
+                            .cursor
+                            .check_bounds(self.binding.earliest(bounds.earliest), self.binding.offset(bounds.end));
                         self.conclude(checked);
                     }
                     Ok(Err(error)) => self.fail(error),
@@ -154,7 +185,8 @@ mod tests {
     use super::*;
 
     fn after(code: Code, reason: &str) -> PartitionFetch {
-        let mut fetch = PartitionFetch::new("t", PartitionId(0), PartitionCursor::at(100, None));
+        let mut fetch =
+            PartitionFetch::new("t", PartitionId(0), PartitionBinding::default(), PartitionCursor::at(100, None));
         fetch.on_error(code, reason);
         fetch
     }

@@ -10,7 +10,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
 use super::client::{ConsumerClient, not_created};
-use super::{KafkaCluster, SourceTopics};
+use super::{BoundTopics, KafkaCluster};
 
 /// The consumer group to which snapshotted offsets are committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl ConsumerGroup {
     pub(super) fn commit(
         &self,
         cluster: &KafkaCluster,
-        topics: &SourceTopics,
+        topics: &BoundTopics,
         next: &OffsetVector,
     ) -> Result<(), LogError> {
         let what = || format!("a commit to the group `{}` at {}", self.name, cluster.brokers());
@@ -66,7 +66,8 @@ impl ConsumerGroup {
             for (partition, offset) in &next.0 {
                 let topic = topics.name(*partition);
                 let number = partition.number() as i32;
-                offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(*offset as i64))?;
+                let offset = topics.binding(*partition).kafka_offset(*offset);
+                offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(offset as i64))?;
                 if let Some(mut element) = offsets.find_partition(topic, number) {
                     element.set_metadata(&note);
                 }

@@ -2,8 +2,8 @@
 //! joins no consumer group and commits offsets only for lag monitoring.
 //!
 //! Connections: `cluster`, `settings`, `client`. Reading: `consumer`, `fetch`, `batch`, `waker`. Writing:
-//! `append`, `producer`. Offsets: `bounds`, `group`. Topics: `topic`, `identity`, `native`. Startup checks:
-//! `topic_config`, `advice`, `append_time`. For sinks: `sink_producer`, `whole_topic`.
+//! `append`, `producer`. Offsets: `bounds`, `group`. Topics: `source_topics`, `topic`, `identity`, `native`.
+//! Startup checks: `topic_config`, `advice`, `append_time`. For sinks: `sink_producer`, `whole_topic`.
 
 mod advice;
 mod append;
@@ -22,6 +22,7 @@ mod consumer;
 pub mod settings;
 mod sign_in;
 pub mod sink_producer;
+mod source_topics;
 mod whole_topic;
 mod topic;
 mod waker;
@@ -32,13 +33,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use featuregrid_base::log::{
-    EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, SourceFault, TopicIdentity,
+    EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, SourceFault, SourceFaultKind, TopicIdentity,
 };
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
-use featuregrid_protocol::limits::SOURCES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
+use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 use rdkafka::consumer::Consumer;
 
@@ -52,6 +53,8 @@ use self::native::DescribedTopic;
 use self::producer::KafkaProducer;
 pub use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
+use self::source_topics::BoundTopics;
+pub use self::source_topics::SourceTopics;
 pub use self::topic::create_if_missing;
 pub use self::topic::{
     create_topic, delete_topics, ensure_topic, missing_topics, probe_brokers, require_topic, unknown_topics,
@@ -78,71 +81,13 @@ pub struct KafkaLog {
     client: ConsumerClient,
     /// The client for end offsets that include open transactions, created on first use.
     watermark_client: OnceLock<ConsumerClient>,
-    /// The first id seen for each topic.
+    /// The id of each source's first topic.
     identities: Mutex<BTreeMap<SourceId, TopicId>>,
     /// The latest partition lists, with the time they were fetched.
     partitions: Mutex<BTreeMap<SourceId, (Instant, Vec<PartitionId>)>>,
     producer: KafkaProducer,
     /// The consumer group to which snapshotted offsets are committed.
     group: Option<ConsumerGroup>,
-}
-
-/// The topic of each source, indexed by source id. The name is empty for a source that is read from segments in the
-/// object store, such as a table. No two sources share a topic. Clones see the sources that are added later.
-#[derive(Clone, Debug)]
-pub struct SourceTopics(Arc<[OnceLock<String>; SOURCES_MAX]>);
-
-impl SourceTopics {
-    #[must_use]
-    pub fn of(plan: &Plan) -> Self {
-        let topics = Self(Arc::new([const { OnceLock::new() }; _]));
-        topics.follow(plan);
-        topics
-    }
-
-    /// A single topic, which belongs to source 0.
-    #[must_use]
-    pub fn one(topic: &str) -> Self {
-        let slots = [const { OnceLock::new() }; SOURCES_MAX];
-        slots[0].get_or_init(|| topic.to_owned());
-        Self(Arc::new(slots))
-    }
-
-    /// Adds the topics of the plan's new sources.
-    fn follow(&self, plan: &Plan) {
-        for (topic, source) in self.0.iter().zip(&plan.sources) {
-            topic.get_or_init(|| if source.has_segments() { String::new() } else { source.topic.clone() });
-        }
-    }
-
-    /// The sources that have a topic, each with the name of its topic.
-    fn iter(&self) -> impl Iterator<Item = (SourceId, &str)> {
-        // Slots are filled in order, so the first unset slot ends the list.
-        let names = self.0.iter().map_while(|slot| slot.get().map(String::as_str));
-        let sources = (0..).map(SourceId);
-        sources.zip(names).filter(|(_, name)| !name.is_empty())
-    }
-
-    fn of_source(&self, source: SourceId) -> Option<&str> {
-        self.iter().find(|(id, _)| *id == source).map(|(_, name)| name)
-    }
-
-    fn name(&self, partition: PartitionId) -> &str {
-        self.of_source(partition.source()).unwrap_or("(no topic)")
-    }
-
-    fn partition(&self, topic: &[u8], number: i32) -> Option<PartitionId> {
-        let (source, _) = self.iter().find(|(_, name)| name.as_bytes() == topic)?;
-        PartitionId::of(source, u32::try_from(number).ok()?)
-    }
-
-    fn source(&self, topic: &str) -> Option<SourceId> {
-        self.iter().find(|(_, name)| *name == topic).map(|(source, _)| source)
-    }
-
-    fn names(&self) -> String {
-        self.iter().map(|(_, name)| name).collect::<Vec<_>>().join(", ")
-    }
 }
 
 impl KafkaLog {
@@ -199,6 +144,39 @@ impl KafkaLog {
         Ok(self.watermark_client.get_or_init(|| made))
     }
 
+    /// The current topics, after the brokers have confirmed the ids of the resumed ones among `sources`.
+    fn verified_topics(&self, sources: impl Iterator<Item = SourceId> + Clone) -> Result<Arc<BoundTopics>, LogError> {
+        let unverified = |topics: &BoundTopics| {
+            sources.clone().find(|source| topics.get(*source).is_some_and(|topic| topic.is_unverified))
+        };
+        if unverified(&self.topics.current()).is_some() {
+            self.identities()?;
+        }
+
+        let topics = self.topics.current();
+        match unverified(&topics).and_then(|source| topics.of_source(source)) {
+            None => Ok(topics),
+            Some(name) => Err(LogError::Unavailable {
+                what: format!("topic `{name}` at {}", self.cluster.brokers()),
+                why: "it is not the topic on which its source was resumed".to_owned(),
+                help: "check --brokers of this node",
+            }),
+        }
+    }
+
+    fn ends_at(&self, client: &ConsumerClient, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        let topics = self.verified_topics(partitions.iter().map(|partition| partition.source()))?;
+        bounds::ends(client, &topics, partitions)
+    }
+
+    /// The first offset whose log timestamp is at least `time`; `None` if there is none. Blocks.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    pub fn offset_at(&self, partition: PartitionId, time: Timestamp) -> Result<Option<Offset>, LogError> {
+        bounds::offset_at(&self.client, &self.topics.current(), partition, time)
+    }
+
     /// Returns a function that opens the topics of any plan and commits snapshotted offsets to `group`.
     #[must_use]
     pub fn for_plans(cluster: impl Into<KafkaCluster>, group: GroupName) -> Box<OpenLog> {
@@ -217,8 +195,8 @@ impl EventLog for KafkaLog {
         Ok(())
     }
 
-    fn name(&self, partition: PartitionId) -> &str {
-        self.topics.name(partition)
+    fn name(&self, partition: PartitionId) -> String {
+        self.topics.current().name(partition).to_owned()
     }
 
     fn topic(&self, partition: PartitionId) -> TopicId {
@@ -227,19 +205,20 @@ impl EventLog for KafkaLog {
     }
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
-        let names: Vec<&str> = self.topics.iter().map(|(_, name)| name).collect();
+        let topics = self.topics.current();
+        let names: Vec<&str> = topics.iter().map(|(_, name)| name).collect();
         // librdkafka's mock cluster answers no admin requests.
         if names.is_empty() || self.cluster.is_mock {
             return Ok(Vec::new());
         }
 
-        let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
+        let what = || format!("the topic ids of {} at {}", topics.names(), self.cluster.brokers());
         let found = native::describe_topics(self.client.client(), &names, REQUEST_TIMEOUT)
             .map_err(|error| self.client.unavailable(what(), &error))?;
 
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
-        for (source, name) in self.topics.iter() {
+        for (source, name) in topics.iter() {
             // A deleted topic is skipped, because the consumers detect the deletion.
             let Some(DescribedTopic { id, partitions }) = found.get(name).copied().flatten() else { continue };
             // Brokers older than 2.8 have no topic ids.
@@ -247,7 +226,10 @@ impl EventLog for KafkaLog {
                 continue;
             }
 
-            known.entry(source).or_insert(id);
+            self.topics.verify(source, id);
+            if topics.get(source).is_some_and(|topic| topic.binding.resumed.is_none()) {
+                known.entry(source).or_insert(id);
+            }
             self.cache_partitions(source, partitions as u32);
             identities.push(TopicIdentity { source, name: name.to_owned(), id, partitions });
         }
@@ -256,7 +238,7 @@ impl EventLog for KafkaLog {
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         let mut partitions = Vec::new();
-        for (source, name) in self.topics.iter() {
+        for (source, name) in self.topics.current().iter() {
             partitions.extend(self.fetch_partitions(source, name)?);
         }
         partitions.sort_unstable();
@@ -264,11 +246,21 @@ impl EventLog for KafkaLog {
     }
 
     fn partitions_of(&self, source: SourceId) -> Result<Vec<PartitionId>, LogError> {
-        self.topics.of_source(source).map_or(Ok(Vec::new()), |name| self.fetch_partitions(source, name))
+        self.topics.current().of_source(source).map_or(Ok(Vec::new()), |name| self.fetch_partitions(source, name))
     }
 
     fn fault(&self, source: SourceId) -> Result<Option<SourceFault>, LogError> {
-        self.topics.of_source(source).map_or(Ok(None), |name| topic::fault_of(&self.client, &self.cluster, name))
+        self.topics
+            .current()
+            .of_source(source)
+            .map_or(Ok(None), |name| topic::fault_of(&self.client, &self.cluster, name))
+    }
+
+    fn reader_fault(&self, source: SourceId) -> Option<SourceFault> {
+        let topics = self.topics.current();
+        let name = topics.of_source(source).filter(|_| self.topics.is_denied(source))?;
+        let why = format!("topic `{name}` at {} may not be read by this user", self.cluster.brokers());
+        Some(SourceFault { kind: SourceFaultKind::Denied, why })
     }
 
     fn expect_topic(&self, source: SourceId, id: TopicId) {
@@ -276,19 +268,20 @@ impl EventLog for KafkaLog {
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
-        bounds::bounds(&self.client, self.topics.name(partition), partition)
+        let topics = self.verified_topics([partition.source()].into_iter())?;
+        Ok(topics.bounds(partition, bounds::bounds(&self.client, topics.name(partition), partition)?))
     }
 
     fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
-        bounds::ends(&self.client, &self.topics, partitions)
+        self.ends_at(&self.client, partitions)
     }
 
     fn uncommitted_ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
-        bounds::ends(self.watermark_client()?, &self.topics, partitions)
+        self.ends_at(self.watermark_client()?, partitions)
     }
 
     fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
-        self.group.as_ref().map_or(Ok(()), |group| group.commit(&self.cluster, &self.topics, next))
+        self.group.as_ref().map_or(Ok(()), |group| group.commit(&self.cluster, &self.topics.current(), next))
     }
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {

@@ -59,7 +59,7 @@ pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Resul
 
         let begin =
             HistoryLink { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
-        let chain = HistoryChain::begin(Arc::clone(store), &source.name, partition, begin);
+        let chain = HistoryChain::begin(Arc::clone(store), source.stored_name(), partition, begin);
         let mut chain = runtime.block_on(chain)?;
         runtime.block_on(chain.follow())?;
         if chain.end() != begin {

@@ -56,6 +56,7 @@ pub mod schemas;
 pub mod serve;
 pub mod services;
 pub mod sinks;
+mod sources;
 pub mod state;
 pub mod store;
 pub mod tables;

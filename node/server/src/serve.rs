@@ -36,6 +36,7 @@ mod rights;
 mod security;
 mod service;
 mod sinks;
+mod sources;
 mod split;
 mod requested;
 mod tables;

@@ -12,6 +12,7 @@ mod destination;
 mod evaluation;
 mod http_endpoint;
 mod model;
+mod positions;
 mod reads;
 mod reread;
 mod resend;
@@ -32,6 +33,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::connection::ConnectionSettings;
+pub(crate) use self::positions::read_stored_positions;
 pub use self::reads::ServedViews;
 pub use self::table_waits::TableWaits;
 use crate::cluster::peers::SinkQuery;

@@ -53,6 +53,9 @@ pub(super) struct ChangeArguments {
     /// Continue although whole features become partial, or files of the event history are lost.
     #[arg(long)]
     allow_gap: bool,
+    /// Sources of events to remove, with commas. The definitions must omit them and their views.
+    #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
+    pub(super) remove_source: Vec<String>,
 }
 
 impl ChangeArguments {
@@ -69,7 +72,11 @@ impl ChangeArguments {
             level.require(FormatLevel::DERIVED_SOURCES, "--refill")?;
         }
 
-        let request = definitions.request();
+        if !self.remove_source.is_empty() {
+            level.require(FormatLevel::SOURCE_CHANGES, "--remove-source")?;
+        }
+
+        let request = ApplyRequest { remove_sources: self.remove_source.clone(), ..definitions.request() };
         // Compile locally, because a node of an earlier release would report errors with line numbers of the merged
         // text.
         if level < FormatLevel::DEFINITION_FOLDERS && !request.files.is_empty() {

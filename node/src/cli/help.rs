@@ -12,8 +12,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Operating",
         &[
-            "status", "doctor", "config", "members", "ranges", "move", "drain", "upgrade", "tables", "sinks", "access",
-            "dlq", "erase", "snapshot", "store", "state", "actor",
+            "status", "doctor", "config", "members", "ranges", "move", "drain", "upgrade", "sources", "tables",
+            "sinks", "access", "dlq", "erase", "snapshot", "store", "state", "actor",
         ],
     ),
     ("Testing", &["produce", "load", "chaos", "selftest", "bench", "sim"]),

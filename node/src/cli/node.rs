@@ -11,7 +11,7 @@ use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::memory;
 use featuregrid_files::definition_file::DefinitionInput;
 use featuregrid_files::schemas::RegistryClient;
-use featuregrid_files::stored::control_log::read_definitions_in_force;
+use featuregrid_files::stored::control_log::{read_control_log, read_definitions_in_force};
 use featuregrid_kafka::{
     KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_leaders, wait_for_topics,
 };
@@ -336,15 +336,14 @@ fn may_exist(store: &StoreSettings) -> bool {
     !matches!(&store.location, StoreLocation::Folder(path) if !path.exists())
 }
 
-/// Selects the topics that the cluster does not read yet. A start waits for these, because their producers may create
-/// them later. The loss of any other topic affects only its own views.
+/// Selects the topics that the cluster has never read. A start waits for these, because their producers may create them
+/// later. The loss of any other topic affects only its own views, and an outdated file may name a retired one.
 async fn new_topics(mut topics: Vec<String>, store: &StoreSettings) -> anyhow::Result<Vec<String>> {
     if may_exist(store)
-        && let Some(text) = read_definitions_in_force(&*open(store).await?).await?
-        && let Ok(stored) = DefinitionSet::of_text(text, "the control log").plan()
+        && let Some(stored) = read_control_log(&*open(store).await?).await?
     {
-        let known = source_topics(&stored);
-        topics.retain(|topic| !known.contains(topic));
+        let sources = &stored.log.history.latest().plan.sources;
+        topics.retain(|topic| !sources.iter().any(|source| source.topic == *topic || source.has_read(topic)));
     }
     Ok(topics)
 }

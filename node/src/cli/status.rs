@@ -35,7 +35,7 @@ pub(super) struct StatusArguments {
     output: OutputFormat,
 }
 
-/// Exit code 0 only if the accounting holds and no partition is halted.
+/// Exit code 0 only if the accounting holds, no partition is halted and no source is stopped.
 pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let state = client.get_status(GetStatusRequest {}).await.map_err(at(&arguments.address))?.into_inner();
@@ -45,7 +45,8 @@ pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> 
     }
     // `halted` is the reason why a partition is no longer read, or empty.
     let is_halted = state.partitions.iter().any(|partition| !partition.halted.is_empty());
-    Ok(if state.accounting_holds && !is_halted { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_reading = !is_halted && state.stopped_sources.is_empty();
+    Ok(if state.accounting_holds && is_reading { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn accounting(state: &GetStatusResponse) -> &'static str {
@@ -81,7 +82,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "partial_features": backfill::partial_as_json(&state.partial_features),
         "backfill": state.backfill.as_ref().map(backfill::status_json),
         "truncated_sources": state.truncated_sources, "imports": imports::as_json(&state.imports),
-        "sources_needing_upgrade": state.sources_needing_upgrade,
+        "sources_needing_upgrade": state.sources_needing_upgrade, "stopped_sources": state.stopped_sources,
         "schema_conflicts": state.schema_conflicts, "derived_sources": state.derived_sources,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "lifetime_limits": lifetime_limits.collect::<Vec<_>>(),
@@ -331,6 +332,11 @@ fn show_views(state: &GetStatusResponse) {
     backfill::show_partial(&state.partial_features);
     for source in &state.truncated_sources {
         say!("{}", truncation_warning(source));
+    }
+    for source in &state.stopped_sources {
+        say!(
+            "source `{source}` is stopped, and its values grow stale; `featuregrid sources resume {source}` reads it again"
+        );
     }
     if !state.sources_needing_upgrade.is_empty() {
         let names = state.sources_needing_upgrade.join("`, `");

@@ -63,7 +63,7 @@ impl<'a> LookupSources<'a> {
             if source.past.derived.is_recorded
                 && let Some(reader) = histories(inputs).next()
             {
-                prepared.sources.insert(id, reader.fills(&source.name).open(source.past.derived.fill)?);
+                prepared.sources.insert(id, reader.fills(source).open(source.past.derived.fill)?);
                 continue;
             }
 

@@ -167,9 +167,9 @@ impl ImportPass {
             let source = &plan.sources[*id];
             let Some(earlier) = history.plan(*index) else { continue };
 
-            let earlier_source = earlier.sources.id_of(&source.name).and_then(|id| earlier.source(id));
+            let earlier_source = earlier.sources.id_of_stored(source.stored_name()).and_then(|id| earlier.source(id));
             if let Some(fill) = earlier_source.and_then(|source| source.past.derived.fill)
-                && runtime.block_on(StoredFills::find(&**store, &source.name, fill))?.is_none()
+                && runtime.block_on(StoredFills::find(&**store, source.stored_name(), fill))?.is_none()
             {
                 return Ok(false);
             }
@@ -190,7 +190,9 @@ fn are_import_files_stored(
     reader: &HistoryReader,
     stored: &BTreeSet<ObjectKey>,
 ) -> Result<bool, PastError> {
-    let Some(source) = earlier.sources.id_of(import_name).and_then(|id| earlier.source(id)) else { return Ok(true) };
+    let Some(source) = earlier.sources.id_of_stored(import_name).and_then(|id| earlier.source(id)) else {
+        return Ok(true);
+    };
     let (store, runtime) = reader.store();
     match runtime.block_on(open_import(&**store, source)) {
         Ok(Some(import)) => Ok(import.index.files.iter().all(|file| stored.contains(&import.key(file)))),

@@ -102,7 +102,8 @@ impl TableLoads {
             let source = &plan.sources[*id];
 
             // The cursor does not say which definitions have skipped the rows, so assume the shortest lifetime.
-            let lifetime_in = |earlier: &Plan| earlier.source(earlier.sources.id_of(&source.name)?)?.row_lifetime();
+            let lifetime_in =
+                |earlier: &Plan| earlier.source(earlier.sources.id_of_stored(source.stored_name())?)?.row_lifetime();
             let Some(shortest) = history.iter().filter_map(|activation| lifetime_in(&activation.plan)).min() else {
                 continue;
             };

@@ -20,8 +20,8 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{
-    ConfirmedSnapshots, DerivedPast, EarlierFormat, FeaturePlan, KnownVersions, LostRows, Plan, SourcePast, SourcePlan,
-    ViewPlan,
+    ConfirmedSnapshots, DerivedPast, EarlierFormat, FeaturePlan, KnownVersions, LostRows, Plan, SourceGap, SourcePast,
+    SourcePlan, SourceStream, ViewPlan,
 };
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -49,11 +49,20 @@ pub(crate) fn rows_of_other_definitions(
         // Entries are numbered without gaps, so no later one exists.
         let Some(entry) = reader.control_entry(ControlIndex(index))? else { break };
         let served = definition::compile(entry.change.definitions(), "the control log", None, plan.index);
-        if !served.is_ok_and(|served| is_part_of(plan, &served)) {
+        let is_replaced =
+            reader.activations()?.is_some_and(|history| has_replaced_source(plan, history, ControlIndex(index)));
+        if is_replaced || !served.is_ok_and(|served| is_part_of(plan, &served)) {
             other.insert(index, count);
         }
     }
     Ok(other)
+}
+
+/// Whether a source of `plan` was removed and added again after entry `index`, whose offsets are then of another log.
+fn has_replaced_source(plan: &Plan, history: &ActivationHistory, index: ControlIndex) -> bool {
+    let Some(served) = history.plan(index) else { return false };
+    let latest = &history.latest().plan;
+    plan.sources.iter().any(|source| served.sources.id_of(&source.name) != latest.sources.id_of(&source.name))
 }
 
 /// Whether `served` has the sources and views of `plan`. It may have more, such as those of other teams.
@@ -158,6 +167,9 @@ pub struct EarlierPlan {
 /// The fields of [`SourcePast`] that a training set uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct StoredSourcePast {
+    /// See [`SourcePlan::stored_name`].
+    stored_name: Option<String>,
+    gaps: Vec<SourceGap>,
     /// The past events that were uploaded from files.
     import: Option<ImportedPast>,
     /// An upper bound on the times of the events that the topic had deleted before the source was added.
@@ -224,12 +236,16 @@ impl StoredPast {
 
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
             let mut backlog = reader.first_backlog()?;
-            for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
-                let Some(id) = plan.sources.id_of(&served.name) else { continue };
+            let cluster = &history.latest().plan.sources;
+            for (id, source) in plan.sources.with_ids() {
+                let Some(served_id) = cluster.id_of(&source.name) else { continue };
+                let served = &cluster[served_id];
                 // The cluster's earlier formats and recorded lookups are only used if its history is the only input.
                 let is_only_input = events.len() == 1;
                 let is_as_served = is_only_input && plan.sources[id].format == served.format;
                 let stored = StoredSourcePast {
+                    stored_name: served.stream().stored_name.clone(),
+                    gaps: served.stream().gaps.clone(),
                     import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
                     // Files that replace the history have no first load, and may have all rows.
@@ -239,7 +255,7 @@ impl StoredPast {
                     versions_from: loads.versions_from(plan, id),
                     known_versions: loads.known_versions(id),
                     unserved_stages: served.past.unserved_stages.clone(),
-                    backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
+                    backlog_ends: backlog.sources.remove(served.stored_name()).unwrap_or_default(),
                     earlier_formats: if is_as_served { history.earlier_formats(served_id) } else { Vec::new() },
                     unflagged: if is_only_input {
                         UnflaggedRecords::of(history, served_id, served)
@@ -256,7 +272,7 @@ impl StoredPast {
             }
 
             for (id, source) in plan.sources.with_ids() {
-                past.imports.insert(id, ImportStages::of(history, source.import_name()));
+                past.imports.insert(id, ImportStages::of(history, cluster.stored_name(source.root_name())));
             }
         }
         Ok(past)
@@ -292,6 +308,8 @@ impl StoredPast {
         let mut plan = plan.clone();
         for (id, stored) in &self.sources {
             let StoredSourcePast {
+                stored_name,
+                gaps,
                 import,
                 newest_deleted,
                 lost_rows,
@@ -321,6 +339,7 @@ impl StoredPast {
                 unflagged_import_rows: unflagged.import_rows,
                 unflagged_ends: unflagged.ends,
                 derived,
+                stream: Arc::new(SourceStream { stored_name, gaps, ..SourceStream::default() }),
                 ..past.clone()
             };
         }
@@ -375,8 +394,8 @@ impl EarlierPlan {
                 let Some(served) = history.plan(*index) else { continue };
                 let root = plan.sources.root_source(*id);
                 let source = &mut plan.sources[root];
-                source.past.import = import_of(served, &source.name).cloned();
-                let served_source = served.sources.iter().find(|served| served.name == source.name);
+                source.past.import = import_of(served, source.stored_name()).cloned();
+                let served_source = served.sources.iter().find(|served| served.stored_name() == source.stored_name());
                 source.past.unflagged_import_rows = served_source.map_or(0, unflagged_import_rows);
                 for derived in plan.derivations().derived_sources() {
                     if plan.sources.root_source(derived) == root && events.len() == 1 {

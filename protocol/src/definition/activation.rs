@@ -17,6 +17,7 @@ use std::sync::Arc;
 use super::compile::prepared_id;
 use super::entry::EntryCompiler;
 use super::owned::CLUSTER_FILE;
+use super::source_changes;
 use crate::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill};
 use crate::control::{ControlChange, ControlEntry};
 use crate::diagnostics::errors::DefinitionErrors;
@@ -73,7 +74,7 @@ pub(super) fn next_plan_with(
     if let Some(request) = entry.change.erasure().cloned() {
         let mut reach = plan.erasure_rules().reach(level, at, request.time);
         if let ControlChange::EraseUnread { unread, .. } = &entry.change {
-            reach.unread.clone_from(unread);
+            reach.unread.extend(unread);
         }
         plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len(), reach });
     }
@@ -97,6 +98,10 @@ pub(super) fn next_plan_with(
     if let ControlChange::LostRows { source, lost, .. } = entry.change {
         plan.sources[source].past.note_lost_rows(lost);
     }
+    if let ControlChange::Sources { change, .. } = &entry.change {
+        source_changes::apply(&mut plan, change, at);
+    }
+    source_changes::end_removed(&mut plan, at);
     remember_earlier_rules(&mut plan, previous, at);
     remember_unflagged_rows(&mut plan, previous, level, at);
     Ok(plan.activated_at(level, at))

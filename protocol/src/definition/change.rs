@@ -114,6 +114,11 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
             Some(before) => found.source(before, source),
         }
     }
+    for (before, now) in old.sources.iter().zip(&new.sources) {
+        if !before.has_segments() && !before.past.is_pending && now.past.is_pending {
+            found.add(ChangeKind::Removed, format!("source {}", before.name), ChangeEffect::StateDeleted);
+        }
+    }
     found.derived_sources(old, new);
 
     for view in new.views.iter().filter(|view| view.table.is_none()) {
@@ -223,6 +228,7 @@ impl ChangeCollector {
     fn source(&mut self, before: &SourcePlan, now: &SourcePlan) {
         let keeps_before = |source: &SourcePlan| source.table().map(|table| table.keeps_before);
         let keys = [
+            ("topic", !now.has_segments() && before.topic != now.topic),
             ("late_policy", before.late_policy != now.late_policy),
             ("undated", before.undated != now.undated),
             ("event_id", before.event_id != now.event_id),

@@ -4,7 +4,7 @@
 //! - `constant` parses numbers, and `wide` finds the expressions that need 38 digits.
 //! - `canonical` computes stable ids, and `planning` and `ladder` lay out the state of each view.
 //! - `derived_source` orders the derived sources, and `lookups` resolves each of them.
-//! - `unchanged` rejects changes of immutable settings.
+//! - `source_ids` numbers the sources, and `unchanged` rejects changes of immutable settings.
 //! - `row_key` has the rules for sources with changing rows, and `record_keys` finds the key fields for erasures.
 //!
 //! A source's id is its index in `sources`, and never changes. A source that is not served, because it was removed or
@@ -25,6 +25,7 @@ mod row_key;
 mod sequence;
 mod service;
 mod sink;
+mod source_ids;
 mod table;
 mod unchanged;
 mod view;
@@ -32,7 +33,6 @@ mod wide;
 
 pub(super) use self::canonical::prepared_id;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::derived_source::DerivedEntry;
@@ -40,11 +40,10 @@ use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, SourceKindDraft, ViewDraft};
 use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::diagnostics::location::LocatedText;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
-use crate::limits;
-use crate::plan::{ObjectKind, Plan, PushPlan, RowKeyPlan, SourceKind, SourcePast, SourcePlan, ViewPlan};
+use crate::plan::{Plan, PushPlan, RowKeyPlan, SourceKind, SourcePast, SourcePlan, ViewPlan};
 use crate::shared::SharedVec;
 use crate::time::Span;
 
@@ -57,7 +56,7 @@ pub(super) fn plan(
     errors: &mut ErrorCollector,
 ) -> Option<Plan> {
     // `sources`, `fields` and later `source_plans` are all indexed by source id, which is called `at` as an index.
-    let sources = sources_by_id(draft, previous, errors);
+    let sources = source_ids::sources_by_id(draft, previous, errors);
     let mut fields: Vec<FieldResolver<'_>> = sources
         .iter()
         .map(|source| FieldResolver::new(source.and_then(|source| source.fields.as_deref()), errors))
@@ -76,8 +75,10 @@ pub(super) fn plan(
     service::check_views(draft, errors);
 
     let mut source_plans = plan_sources(&sources, &mut fields, origin, errors);
-    let has_invalid_source =
-        source_plans.iter().zip(&sources).any(|(plan, source)| plan.is_none() && !is_derived(*source));
+    let has_invalid_source = source_plans
+        .iter()
+        .zip(&sources)
+        .any(|(plan, source)| plan.is_none() && source.is_some() && !is_derived(*source));
     if has_invalid_source {
         return None;
     }
@@ -105,8 +106,24 @@ pub(super) fn plan(
             Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), push: PushPlan::default(), ..source });
     }
 
-    let source_plans: Vec<SourcePlan> = source_plans.into_iter().collect::<Option<_>>()?;
+    let source_plans = complete_sources(source_plans, origin)?;
     Some(assemble(draft, source_plans, views, &fields, origin, errors))
+}
+
+/// Fills the reserved ids, and names the objects of the new sources. Returns `None` if a source is invalid.
+fn complete_sources(plans: Vec<Option<SourcePlan>>, origin: table::PlanOrigin<'_>) -> Option<Vec<SourcePlan>> {
+    let mut sources: Vec<SourcePlan> = Vec::new();
+    for (id, plan) in (0..).map(SourceId).zip(plans) {
+        let mut source = match plan {
+            None if id.is_reserved() => source_ids::placeholder(sources.first()?),
+            plan => plan?,
+        };
+        if let Some(previous) = origin.previous.filter(|previous| previous.source(id).is_none() && !id.is_reserved()) {
+            source_ids::name_stored_objects(&mut source, previous, origin.index);
+        }
+        sources.push(source);
+    }
+    Some(sources)
 }
 
 fn is_derived(source: Option<&SourceDraft>) -> bool {
@@ -150,8 +167,8 @@ fn resolve_tables(
     tables
 }
 
-/// The plan of each source, by id. An entry is `None` if the source is invalid or wrongly omitted, or if it is a
-/// derived source, which is planned later.
+/// The plan of each source, by id. An entry is `None` if the source is invalid, if its id is newly reserved, or if it is
+/// a derived source, which is planned later.
 fn plan_sources(
     sources: &[Option<&SourceDraft>],
     fields: &mut [FieldResolver<'_>],
@@ -160,9 +177,7 @@ fn plan_sources(
 ) -> Vec<Option<SourcePlan>> {
     let plans = (0..).map(SourceId).zip(sources).map(|(id, source_draft)| {
         let before = origin.previous.and_then(|plan| plan.source(id));
-        let Some(source_draft) = source_draft else {
-            return before.filter(|source| may_be_absent(source)).map(absent);
-        };
+        let Some(source_draft) = source_draft else { return before.map(source_ids::absent) };
         let key = row_key::resolve(source_draft, &mut fields[usize::from(id.0)], errors);
         let mut plan = source_plan(source_draft, key, origin.past_of(id))?;
         if source_draft.is_event_source() {
@@ -237,81 +252,6 @@ fn plan_view(
         planning::plan(view, None, slack, index, None, errors);
     }
     planned
-}
-
-/// Orders sources by id: existing sources keep their index, and new ones follow by name. An entry is `None` if the
-/// source is invalid or missing from the file. A missing source is reported unless `may_be_absent` allows it.
-fn sources_by_id<'d>(
-    draft: &'d DefinitionsDraft,
-    previous: Option<&Plan>,
-    errors: &mut ErrorCollector,
-) -> Vec<Option<&'d SourceDraft>> {
-    let Some(drafts) = &draft.sources else { return Vec::new() };
-    let find = |name: &str| drafts.iter().find(|source| source.name.value == name);
-    let known = previous.map_or(&[][..], |plan| &plan.sources);
-    let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
-    for (source, _) in known.iter().zip(&sources).filter(|(source, found)| found.is_none() && !may_be_absent(source)) {
-        // A source's offsets are part of replies and of stored state, and an unused source costs almost nothing.
-        let message = format!(
-            "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
-            quoted(&source.name)
-        );
-        let has_owner = previous.is_some_and(|plan| !plan.metadata.owner(ObjectKind::Source, &source.name).is_empty());
-        let advice = if has_owner { "; for the files of one owner, add --only" } else { "" };
-        errors.add(drafts.first().map_or(TextLocation::START, |source| source.name.at), message + advice);
-    }
-
-    let mut new: Vec<&SourceDraft> =
-        drafts.iter().filter(|source| !known.iter().any(|known| known.name == source.name.value)).collect();
-    new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
-    sources.extend(new.into_iter().map(Some));
-    if let Some(extra) = sources.get(limits::SOURCES_MAX).copied().flatten() {
-        let mut message = format!("a project can have at most {} sources and tables together", limits::SOURCES_MAX);
-        let removed = sources.iter().filter(|source| source.is_none()).count();
-        if removed > 0 {
-            message += &format!(", including the {removed} that this cluster has removed");
-        }
-        errors.add(extra.name.at, message);
-        sources.truncate(limits::SOURCES_MAX);
-    }
-
-    check_topics(known, &sources, errors);
-    sources
-}
-
-/// Whether the definitions may omit a known source: one that is not served, a table or a derived source. Such a source
-/// keeps its id.
-fn may_be_absent(source: &SourcePlan) -> bool {
-    source.past.is_pending || source.has_segments()
-}
-
-/// The plan of a known source that the definitions omit. The source counts as removed only if it was ever served.
-fn absent(source: &SourcePlan) -> SourcePlan {
-    let was_removed = source.past.was_removed || !source.past.is_pending;
-    SourcePlan { past: SourcePast { is_pending: true, was_removed, ..source.past.clone() }, ..source.clone() }
-}
-
-/// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
-fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
-    // An omitted event source still occupies its topic.
-    let pending = known
-        .iter()
-        .zip(sources)
-        .filter(|(source, draft)| source.past.is_pending && !source.has_segments() && draft.is_none());
-    let mut seen: BTreeMap<&str, &str> = pending.map(|(source, _)| (&*source.topic, &*source.name)).collect();
-
-    for source in sources.iter().flatten().filter(|source| source.is_event_source()) {
-        let Some(topic) = &source.topic else { continue };
-        let earlier_reader = seen.insert(&topic.value, &source.name.value);
-        if let Some(other) = earlier_reader {
-            let message = format!(
-                "topic {} is already read by source {}; define the views on that source, or use another topic",
-                quoted(&topic.value),
-                quoted(other)
-            );
-            errors.add(topic.at, message);
-        }
-    }
 }
 
 /// The index of a view's source. Reports an unknown name.

@@ -4,9 +4,10 @@
 //! The control log is the numbered list of all changes to the definitions. A draft is syntax-checked, and a plan is
 //! fully compiled.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{compile, document, draft, metadata, objects, redefinition};
+use super::{compile, document, draft, metadata, objects, redefinition, removal};
 use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
@@ -24,16 +25,16 @@ pub(super) struct EntryCompiler<'p> {
     /// The cluster's format level. Syntax that needs a higher level is an error.
     pub(super) level: FormatLevel,
     pub(super) backfill: Option<&'p BackfillRequest>,
-    /// Whether the change is only proposed, and so must respect `protected`. An entry that is already in the control
-    /// log compiles regardless of what it removes.
-    pub(super) is_proposal: bool,
+    /// Set if the change is only proposed, and so must respect `protected`: the event sources that it may remove. An
+    /// entry that is already in the control log compiles regardless of what it removes.
+    pub(super) proposed_removals: Option<&'p BTreeSet<String>>,
     /// Whether the text is an excerpt of the definitions, in which any section may be missing.
     pub(super) is_part: bool,
 }
 
 impl<'p> EntryCompiler<'p> {
     pub(super) fn new(previous: Option<&'p Plan>, index: ControlIndex) -> Self {
-        Self { previous, index, level: FormatLevel::NEWEST, backfill: None, is_proposal: false, is_part: false }
+        Self { previous, index, level: FormatLevel::NEWEST, backfill: None, proposed_removals: None, is_part: false }
     }
 
     pub(super) fn compile(self, text: &str, file: &str) -> Result<Plan, DefinitionErrors> {
@@ -62,11 +63,11 @@ impl<'p> EntryCompiler<'p> {
         let draft = draft::read(root, source, self.is_part, errors);
         let metadata = Arc::new(metadata::read(root, &draft, errors));
         let plan = Plan { metadata, ..compile::plan(&draft, self.previous, self.index, self.backfill, errors)? };
-        if self.is_proposal
-            && errors.is_empty()
-            && let Some(previous) = self.previous
-        {
-            redefinition::check_protection(previous, &plan, root, errors);
+        if let Some((previous, removals)) = self.previous.zip(self.proposed_removals) {
+            removal::check(previous, &plan, removals, root, errors);
+            if errors.is_empty() {
+                redefinition::check_protection(previous, &plan, root, errors);
+            }
         }
         Some(plan)
     }

@@ -66,7 +66,6 @@ pub(super) fn replace(
     let Some(cluster) = merged.parse(CLUSTER_FILE, cluster_text, errors) else { return merged };
 
     check_names(files, owner, &cluster, errors);
-    check_sources_remain(files, owner, &cluster, errors);
 
     let others = objects::select(&cluster, |object| object.owner() != owner && object.namesake(&files.root).is_none());
     merged.root = others.clone();
@@ -89,20 +88,6 @@ fn check_names(files: &MergedFiles, owner: &str, cluster: &YamlNode, errors: &mu
             _ => continue,
         };
         errors.add(object.name.at, format!("{} {problem}", object.label()));
-    }
-}
-
-/// The owner must not remove a source, unless it has `row_key` or is derived from another source.
-fn check_sources_remain(files: &MergedFiles, owner: &str, cluster: &YamlNode, errors: &mut ErrorCollector) {
-    let must_stay = |object: &objects::WrittenObject<'_>| {
-        let has_events = !object.is_derived_source() && object.node.member("row_key").is_none();
-        object.section.key == "sources" && has_events && object.owner() == owner
-    };
-    for source in objects::all(cluster).filter(must_stay).filter(|source| source.namesake(&files.root).is_none()) {
-        errors.add(
-            TextLocation::START,
-            format!("{} is missing; a running cluster cannot remove a source, so keep it", source.label()),
-        );
     }
 }
 

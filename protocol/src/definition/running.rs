@@ -37,7 +37,7 @@ pub(super) fn check_new_sources(
             errors.add(source.name.at, format!("source `{name}` {why}; {ADVICE}"));
         } else if plan.sources.id_of(name).is_some_and(|source| has_new_lookups(served, plan, source)) {
             errors.add(source.name.at, format!("source `{name}` has new lookups, which its past would lack; {ADVICE}"));
-        } else if served.sources.id_of(name).is_none() {
+        } else if plan.sources.id_of(name).is_some_and(|source| served.source(source).is_none()) {
             errors.add(
                 source.name.at,
                 format!(

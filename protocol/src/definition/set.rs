@@ -3,6 +3,7 @@
 //! An owner is the team that an object, such as a source or a view, belongs to. A plan is the compiled form of
 //! definitions, and `served` is the plan that the cluster currently runs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use thiserror::Error;
@@ -33,6 +34,8 @@ pub struct DefinitionSet {
     owner: Option<String>,
     /// Whether errors must not show the objects of other owners.
     conceals_others: bool,
+    /// The event sources that the user wants to remove.
+    removals: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -142,7 +145,11 @@ impl DefinitionSet {
         let mut errors = files.error_collector();
         let merged = owned::replace(files, owner, cluster, &mut errors);
         merged.check(errors, &self.name)?;
-        let all = Self { conceals_others: self.conceals_others, ..Self::of_merged(merged, &self.name) };
+        let all = Self {
+            conceals_others: self.conceals_others,
+            removals: self.removals.clone(),
+            ..Self::of_merged(merged, &self.name)
+        };
         // If no object changes, return the cluster's exact text instead of a reformatted one.
         Ok(if self.is_in(cluster) { Self { text: cluster.to_owned(), ..all } } else { all })
     }
@@ -151,6 +158,12 @@ impl DefinitionSet {
     #[must_use]
     pub fn concealing_others(self) -> Self {
         Self { conceals_others: true, ..self }
+    }
+
+    /// Allows the set to omit these event sources, which removes them from a cluster.
+    #[must_use]
+    pub fn removing(self, sources: &[String]) -> Self {
+        Self { removals: sources.iter().cloned().collect(), ..self }
     }
 
     /// Compiles the set as the first plan of a cluster.
@@ -166,7 +179,7 @@ impl DefinitionSet {
 
     /// Compiles the set as the next plan of a cluster at `level`.
     pub fn plan_after(&self, served: &Plan, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
-        self.compile(proposal(served, level))
+        self.compile(self.proposal(served, level))
     }
 
     /// Like [`Self::plan_after`], for a change to a running cluster without a backfill. Refuses new sources and tables,
@@ -193,8 +206,13 @@ impl DefinitionSet {
         served: &Plan,
         level: FormatLevel,
     ) -> Result<Plan, DefinitionErrors> {
-        let compiler = EntryCompiler { backfill: Some(request), ..proposal(served, level) };
+        let compiler = EntryCompiler { backfill: Some(request), ..self.proposal(served, level) };
         super::backfill_target(request, served, compiler.index, || self.compile(compiler))
+    }
+
+    fn proposal<'p>(&'p self, served: &'p Plan, level: FormatLevel) -> EntryCompiler<'p> {
+        let next = EntryCompiler::new(Some(served), ControlIndex(served.index.0 + 1));
+        EntryCompiler { level, proposed_removals: Some(&self.removals), ..next }
     }
 
     fn compile(&self, compiler: EntryCompiler<'_>) -> Result<Plan, DefinitionErrors> {
@@ -232,8 +250,4 @@ impl DefinitionSet {
         }
         merged.check(errors, &self.name)
     }
-}
-
-fn proposal(served: &Plan, level: FormatLevel) -> EntryCompiler<'_> {
-    EntryCompiler { level, is_proposal: true, ..EntryCompiler::new(Some(served), ControlIndex(served.index.0 + 1)) }
 }

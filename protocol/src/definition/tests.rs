@@ -10,6 +10,7 @@ mod properties;
 mod rows_and_widths;
 mod schema;
 mod sinks;
+mod source_changes;
 mod teams;
 mod versions;
 mod plan_evolution;

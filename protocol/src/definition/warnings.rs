@@ -45,7 +45,7 @@ fn add_untyped_numbers(source: &SourcePlan, view: &ViewPlan, found: &mut BTreeSe
         if field.kind.is_none() && is_used_as_number {
             found.insert(format!(
                 "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 counts as 0 and 9.3e12 is left out; write {} to keep that, or another type",
-                source.import_name(),
+                source.root_name(),
                 field.name,
                 typed_declaration(field, "decimal(6)")
             ));
@@ -55,7 +55,7 @@ fn add_untyped_numbers(source: &SourcePlan, view: &ViewPlan, found: &mut BTreeSe
 
 /// Warns about paths such as `$.user.id`, in which `$` is taken as the name of a member.
 fn add_json_paths(plan: &Plan, found: &mut BTreeSet<String>) {
-    for source in plan.sources.iter().filter(|source| !source.is_derived()) {
+    for source in plan.sources.iter().filter(|source| !source.is_derived() && !source.has_ended()) {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
                 && root == "$"
@@ -74,7 +74,7 @@ fn add_json_paths(plan: &Plan, found: &mut BTreeSet<String>) {
 
 /// Warns about a `zone` on a field whose times are probably numbers. Without `local`, numbers are in UTC.
 fn add_ignored_zones(plan: &Plan, found: &mut BTreeSet<String>) {
-    for source in plan.sources.iter().filter(|source| !source.is_derived()) {
+    for source in plan.sources.iter().filter(|source| !source.is_derived() && !source.has_ended()) {
         for FieldPlan { name, rules, .. } in source.slots() {
             let Some(zone) = rules.zone.filter(|zone| zone.name() != "UTC" && !rules.is_local) else { continue };
             let has_numbers = match rules.unit {

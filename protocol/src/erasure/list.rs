@@ -30,7 +30,7 @@ pub struct ErasureList {
     runs: Vec<Arc<Vec<ListedDigest>>>,
     /// The cluster's format level. Unlike the level of a source, it stays the same while older records are decoded.
     pub(crate) level: FormatLevel,
-    /// The time of the latest erasure with an unread source.
+    /// The time of the latest erasure whose records may come after its offsets, from an unread or a resumed source.
     pub(crate) unread_until: Option<Timestamp>,
 }
 
@@ -109,6 +109,11 @@ impl ErasureList {
             run[..end].iter().rev().take_while(|entry| entry.digest == digest)
         });
         listed.map(|entry| &self.erasures[entry.erasure as usize]).find(|erasure| among.contains(&erasure.index))
+    }
+
+    /// Records that a source has been resumed after all erasures so far.
+    pub(crate) fn note_resumption(&mut self) {
+        self.unread_until = self.erasures.last().map(|erasure| erasure.request.time);
     }
 
     pub(crate) fn push(&mut self, new: Erasure) {

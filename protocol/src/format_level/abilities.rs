@@ -123,4 +123,6 @@ impl FormatLevel {
     pub const UNDECIDED_FILTERS: Self = Self::FIVE;
     /// An erasure does not wait for a source that cannot be read.
     pub const UNREAD_ERASURES: Self = Self::FIVE;
+    /// Sources can be removed, purged, stopped and resumed, and removed ones do not count towards the limit.
+    pub const SOURCE_CHANGES: Self = Self::FIVE;
 }

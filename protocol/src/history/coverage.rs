@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 /// may have been written since.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryCoverage {
-    /// Keyed by source name, because readers compile their own definitions, which may number the sources differently.
+    /// Keyed by the stored name, because readers compile their own definitions, which may number the sources differently.
     pub sources: BTreeMap<String, SourceCoverage>,
 }
 
@@ -39,6 +39,16 @@ impl HistoryCoverage {
     /// The time of a topic is stored as a further entry, which earlier releases ignore, because no source has its name.
     fn topic_key(source: &str) -> String {
         format!("{source}/topic")
+    }
+
+    /// Moves the entries of a source from one name to another, which loses its own.
+    pub fn rename(&mut self, from: &str, to: &str) {
+        for (from, to) in [(from.to_owned(), to.to_owned()), (Self::topic_key(from), Self::topic_key(to))] {
+            match self.sources.remove(&from) {
+                Some(moved) => self.sources.insert(to, moved),
+                None => self.sources.remove(&to),
+            };
+        }
     }
 
     /// Adds what another writer has covered.

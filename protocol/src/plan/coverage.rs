@@ -156,10 +156,16 @@ fn newest_unavailable(source: &SourcePlan) -> Timestamp {
     source.newest_missing(Timestamp::MIN)
 }
 
+/// Like [`newest_unavailable`], including the events that the source has lost when it was resumed.
+fn newest_absent(source: &SourcePlan) -> Timestamp {
+    source.newest_missing(source.newest_in_gaps())
+}
+
 /// The time up to which a new column lacks events. `newest_logged` is the log's maximum event time at the activation.
 fn newest_missing_at_activation(source: &SourcePlan, newest_logged: Timestamp, level: FormatLevel) -> Timestamp {
     let newest_imported = source.past.clock_floor;
-    let newest_event = newest_logged.max(source.past.newest_deleted).max(newest_imported);
+    let newest_lost = source.past.newest_deleted.max(source.newest_in_gaps());
+    let newest_event = newest_logged.max(newest_lost).max(newest_imported);
 
     // A gap in an import can end after the newest event. Nodes of earlier levels ignore such a gap.
     if level >= FormatLevel::IMPORT_INTERVALS { newest_event.max(newest_unavailable(source)) } else { newest_event }
@@ -259,7 +265,7 @@ impl<'p> FeatureCoverage<'p> {
 
         // The features that the lookup reads must be whole.
         if let Some((view, result)) = self.plan.derivations().result_of_input(derived, input) {
-            let unavailable = newest_unavailable(self.plan.source_of(view));
+            let unavailable = newest_absent(self.plan.source_of(view));
             for feature in view.features_behind(result) {
                 let missing = unavailable.max(self.partial_lookups_until(view, feature));
                 whole_from = whole_from

@@ -156,6 +156,15 @@ impl SourcePlan {
     /// The source name under which imports are stored. A derived source shares the imports of its parent.
     #[must_use]
     pub fn import_name(&self) -> &str {
+        match self.derived() {
+            Some(derived) => self.stream().stored_parent.as_deref().unwrap_or(&derived.parent_name),
+            None => self.stored_name(),
+        }
+    }
+
+    /// The name of a derived source's parent, or else of the source itself.
+    #[must_use]
+    pub fn root_name(&self) -> &str {
         self.derived().map_or(&self.name, |derived| &derived.parent_name)
     }
 
@@ -237,7 +246,15 @@ impl Plan {
     pub fn inherit_pasts(&mut self) {
         for source in self.derivations().derived_sources() {
             let parent = self.sources[self.sources.root_source(source)].past.clone();
+            let own = self.sources[source].stream();
+            if (&own.stored_parent, &own.gaps) != (&parent.stream.stored_name, &parent.stream.gaps) {
+                let stream = self.sources[source].stream_mut();
+                stream.stored_parent.clone_from(&parent.stream.stored_name);
+                stream.gaps.clone_from(&parent.stream.gaps);
+            }
+
             let past = &mut self.sources[source].past;
+            past.keys.lineage = parent.keys.lineage;
             past.import = parent.import;
             past.clock_floor = parent.clock_floor;
             past.newest_deleted = parent.newest_deleted;

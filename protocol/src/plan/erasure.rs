@@ -40,7 +40,20 @@ pub struct RecordKeys {
     pub former_fields: Vec<FieldPlan>,
     /// The cluster's source whose offsets the records have; `None` for records from files.
     pub log: Option<SourceId>,
+    pub lineage: LogLineage,
 }
+
+/// How the records of a source may repeat those that an erasure has covered under other offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogLineage {
+    /// The entries that resumed the source, with the offsets at which it had stopped. Oldest first.
+    pub resumptions: Vec<(ControlIndex, OffsetVector)>,
+    /// The removed sources that have read a topic of the same name, with the offsets of Kafka.
+    pub predecessors: Vec<SourceId>,
+}
+
+/// How far the timestamp of a record may be ahead of the clock. Kafka refuses later ones by default.
+const PRODUCER_AHEAD_MAX: Span = Span::seconds(3_600);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedKey {
@@ -102,10 +115,20 @@ impl RecordKeys {
             && usize::from(log.0) < erasure.sources
             && !partition.is_import()
         {
-            let was_unread = || erasure.reach.unread.contains(&log) && time < erasure.request.time;
-            return offset < erasure.at.get(partition.in_source(log)) || was_unread();
+            let partition = partition.in_source(log);
+            let may_be_repeated = || {
+                let resumed = self.lineage.resumptions.iter().find(|(index, _)| *index > erasure.index);
+                resumed.is_some_and(|(_, stopped_at)| offset >= stopped_at.get(partition))
+            };
+            let may_come_later = || erasure.reach.unread.contains(&log) || may_be_repeated();
+            return offset < erasure.at.get(partition) || (time < erasure.request.time && may_come_later());
         }
-        time < erasure.request.time
+
+        // The time is checked too, because the topic may have been created again.
+        let was_covered = |earlier: &SourceId| {
+            offset < erasure.at.get(partition.in_source(*earlier)) && time < erasure.request.time + PRODUCER_AHEAD_MAX
+        };
+        time < erasure.request.time || (!partition.is_import() && self.lineage.predecessors.iter().any(was_covered))
     }
 }
 
@@ -194,17 +217,19 @@ impl SourcePlan {
 
 impl Plan {
     /// Applies the erasures of `cluster` to this plan, so that it can read the cluster's past. Sources are matched by
-    /// name.
+    /// their stored names.
     pub fn adopt_erasures(&mut self, cluster: &Self) {
         self.erasures = cluster.erasures.clone();
         for source in &mut self.sources {
-            let served = cluster.sources.id_of(&source.name).and_then(|id| cluster.source(id));
+            let served = cluster.sources.id_of_stored(source.stored_name()).and_then(|id| cluster.source(id));
             source.past.keys.former = match served {
                 Some(served) => served.former_keys_for(&cluster.erasures),
                 None => Vec::new(),
             };
             // `import_name` is the source's own name, or its parent's name if the source is derived.
-            source.past.keys.log = cluster.sources.id_of(source.import_name());
+            source.past.keys.log = cluster.sources.id_of_stored(source.import_name());
+            source.past.keys.lineage =
+                source.past.keys.log.map(|log| cluster.sources[log].past.keys.lineage.clone()).unwrap_or_default();
         }
         self.find_former_fields();
     }
@@ -252,13 +277,13 @@ impl SourceList {
     /// The join keys by which a record or an entity can be erased.
     #[must_use]
     pub fn erasable_keys(&self) -> BTreeSet<&str> {
-        self.iter().flat_map(|source| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
+        self.stored().flat_map(|(_, source)| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
     }
 
     /// The canonical spellings of a key value in all sources. If they differ, each may identify a different person.
     #[must_use]
     pub fn spellings<'k>(&self, ErasureKey { join_key, value }: &'k ErasureKey) -> BTreeSet<Cow<'k, str>> {
-        let all = self.iter().flat_map(|source| source.past.keys.declared.iter().map(move |key| (source, key)));
+        let all = self.stored().flat_map(|(_, source)| source.past.keys.declared.iter().map(move |key| (source, key)));
         all.filter(|(_, key)| key.join_key == *join_key)
             .filter_map(|(source, key)| source.spell(&key.value, value))
             .collect()
@@ -302,9 +327,13 @@ impl<'p> ErasureRules<'p> {
     /// The reach of an erasure of this `time` that is activated under this plan.
     pub(crate) fn reach(self, level: FormatLevel, at: &ActivationPoint, time: Timestamp) -> ErasureReach {
         let mut reach = ErasureReach::default();
+        // No range reads an ended source, so nothing waits for its offsets.
+        let ended = self.plan.sources.with_ids().filter(|(id, source)| source.has_ended() && !id.is_reserved());
+        reach.unread = ended.map(|(id, _)| id).collect();
+
         if level >= FormatLevel::ERASED_BEFORE_IMAGES {
             let readers = self.plan.sources.iter().filter(|source| source.before_readers().next().is_some());
-            reach.before_readers = Some(readers.map(|source| source.name.clone()).collect());
+            reach.before_readers = Some(readers.map(|source| source.stored_name().to_owned()).collect());
         }
 
         if level >= FormatLevel::ERASED_COPIES {

@@ -106,7 +106,7 @@ impl Plan {
     pub fn object_names(&self, kind: ObjectKind) -> Vec<&str> {
         match kind {
             ObjectKind::Entity => self.views.iter().map(|view| &*view.entity).collect(),
-            ObjectKind::Source => self.sources.iter().map(|source| &*source.name).collect(),
+            ObjectKind::Source => self.sources.followed().map(|(_, source)| &*source.name).collect(),
             ObjectKind::View => self.reads().readable_views().map(ReadableView::name).collect(),
             ObjectKind::Service => self.services.iter().map(|service| &*service.name).collect(),
             ObjectKind::Sink => self.sinks.iter().map(|sink| &*sink.name).collect(),
@@ -116,7 +116,7 @@ impl Plan {
     /// [`Self::object_names`] without pending sources, which the plan lists although the definitions in force do not.
     /// Examples are removed tables and removed derived sources.
     pub(crate) fn declared_names(&self, kind: ObjectKind) -> impl Iterator<Item = &str> {
-        let is_pending = |name: &str| self.sources.iter().any(|source| source.name == name && source.past.is_pending);
+        let is_pending = |name: &str| self.sources.id_of(name).is_some_and(|id| self.sources[id].past.is_pending);
         self.object_names(kind).into_iter().filter(move |name| kind != ObjectKind::Source || !is_pending(name))
     }
 

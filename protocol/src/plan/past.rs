@@ -9,10 +9,13 @@
 //! A time of `Timestamp::MIN` means that there is no such event.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConfirmedSnapshots, DerivedPast, LatenessClock, LostRows, Plan, RecordFormat, RecordKeys, SourcePlan};
+use super::{
+    ConfirmedSnapshots, DerivedPast, LatenessClock, LostRows, Plan, RecordFormat, RecordKeys, SourcePlan, SourceStream,
+};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
@@ -64,6 +67,8 @@ pub struct SourcePast {
     pub derived: DerivedPast,
     /// The current and earlier key definitions, by which erasures find records.
     pub keys: RecordKeys,
+    /// Shared between plans, because it rarely changes.
+    pub stream: Arc<SourceStream>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +133,7 @@ impl Default for SourcePast {
             backlog_ends: BTreeMap::new(),
             derived: DerivedPast::default(),
             keys: RecordKeys::default(),
+            stream: Arc::default(),
         }
     }
 }

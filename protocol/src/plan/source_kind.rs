@@ -127,7 +127,7 @@ impl SourcePlan {
     #[must_use]
     pub fn log_name(&self) -> String {
         match self.kind {
-            SourceKind::Events => self.topic.clone(),
+            SourceKind::Events => self.bound_topic().to_owned(),
             SourceKind::Table(_) | SourceKind::ChangingRows(..) => format!("table:{}", self.name),
             SourceKind::Derived(_) => format!("derived:{}", self.name),
         }

@@ -40,16 +40,39 @@ impl SourceList {
         self.by_id(partition.source()).map_or_else(|| partition.to_string(), |source| source.partition_name(partition))
     }
 
+    /// The sources that have not ended.
+    pub fn followed(&self) -> impl Iterator<Item = (SourceId, &SourcePlan)> + Clone {
+        self.with_ids().filter(|(_, source)| !source.has_ended())
+    }
+
+    /// The sources that may have objects in the store.
+    pub fn stored(&self) -> impl Iterator<Item = (SourceId, &SourcePlan)> + Clone {
+        self.with_ids().filter(|(_, source)| !source.is_purged())
+    }
+
+    /// The newest source of this name. All earlier ones have ended.
     #[must_use]
     pub fn id_of(&self, name: &str) -> Option<SourceId> {
         // The cast is safe, because the compiler limits the number of sources.
-        self.iter().position(|source| source.name == name).map(|at| SourceId(at as u16))
+        self.iter().rposition(|source| source.name == name).map(|at| SourceId(at as u16)).filter(|id| !id.is_reserved())
+    }
+
+    /// The source to which a folder in the object store belongs.
+    #[must_use]
+    pub fn id_of_stored(&self, stored_name: &str) -> Option<SourceId> {
+        self.with_ids().find(|(_, source)| source.stored_name() == stored_name).map(|(id, _)| id)
+    }
+
+    /// The [`SourcePlan::stored_name`] of the newest source of this name, or else the name itself.
+    #[must_use]
+    pub fn stored_name<'a>(&'a self, name: &'a str) -> &'a str {
+        self.id_of(name).map_or(name, |id| self.0[id].stored_name())
     }
 
     /// The comma-separated source names, for messages.
     #[must_use]
     pub fn names(&self) -> String {
-        self.iter().map(|source| source.name.as_str()).collect::<Vec<_>>().join(", ")
+        self.followed().map(|(_, source)| source.name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
     /// `None` unless the source is derived, which means that it adds looked-up values to the events of a parent source.
@@ -93,7 +116,7 @@ impl SourceList {
 
     /// The sources whose topics the log readers consume.
     pub fn event_sources(&self) -> impl Iterator<Item = &SourcePlan> + Clone {
-        self.iter().filter(|source| !source.has_segments())
+        self.iter().filter(|source| !source.has_segments() && !source.has_ended())
     }
 }
 

@@ -17,7 +17,7 @@ impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
         Self {
             project: plan.project.clone(),
-            sources: (0..).zip(&plan.sources).map(|(id, source)| describe_source(plan, id, source)).collect(),
+            sources: plan.sources.followed().map(|(id, source)| describe_source(plan, id.0.into(), source)).collect(),
             views: plan.views.iter().map(|view| describe_view(plan, view)).collect(),
             joined_views: plan.joined_views.iter().map(|view| describe_joined_view(plan, view)).collect(),
             services: plan.services.iter().map(|service| describe_service(plan, service)).collect(),

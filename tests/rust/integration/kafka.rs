@@ -316,7 +316,7 @@ fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
     assert_eq!(sum(&status, "records"), 20, "nothing of the new topic is read: {status}");
     let digest = FinishedCommand::of(&["state", "digest", "--address", &served.address, "--wait", "60s"]);
     assert_eq!(digest.code, Some(1));
-    assert!(digest.stderr.contains("start a new cluster"), "{}", digest.stderr);
+    assert!(digest.stderr.contains("featuregrid sources resume"), "{}", digest.stderr);
     served.stop();
 
     served.start_again(&[]);

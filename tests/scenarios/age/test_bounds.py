@@ -135,15 +135,19 @@ def test_removed_tables_count_towards_the_limit_of_sources(servers):
         tables = {f"t{number}": table | {"kafka": {"topic": f"t{number}"}} for number in numbers}
         return json.dumps(json.loads(definitions()) | {"tables": tables})
 
-    node = start_node(servers, with_tables(range(50)), ranges=1).ready()
+    node = start_node(servers, with_tables(range(50)), ranges=1, level=4).ready()
     assert limits(node)["sources"] == {"name": "sources", "used": 51, "limit": 64, "warning": ""}
     node.command("apply", servers.write("other.yaml", with_tables([50])), *WAIT, input="")
     assert "warning: the cluster has used 52 of its lifetime limit of 64 sources" in node.command("status").stdout
     assert node.metric('featuregrid_lifetime_limit_used_ratio{limit="sources"}') == 52 / 64
     assert limits(node)["backfills"]["used"] == 1
 
-    refused = node.command("apply", servers.write("more.yaml", with_tables(range(50, 64))), check=False)
-    assert "including the 50 that this cluster has removed" in refused.stderr
+    more = servers.write("more.yaml", with_tables(range(50, 64)))
+    refused = node.command("apply", more, check=False).stderr
+    assert "including the removed ones" in refused and "featuregrid upgrade" in refused
+    node.command("upgrade")
+    node.command("apply", more, *WAIT)
+    assert limits(node)["sources"] == {"name": "sources", "used": 65, "limit": 256, "warning": ""}
 
 
 def test_each_erasure_of_a_key_counts_towards_the_limit(servers):

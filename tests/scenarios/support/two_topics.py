@@ -53,6 +53,32 @@ def read(node, view, *flags, user="u1"):
     return done.stderr if done.returncode else json_lines(done.stdout)[0]["features"]["n"]
 
 
+def is_partial(node, view, feature="n", user="u1"):
+    [reply] = node.json("get", view, f"user={user}")
+    return "partial_coverage" in reply.get("flags", {}).get(feature, [])
+
+
+def state_of(node, source):
+    """The entry of `featuregrid sources` for the newest source of that name."""
+    return [it for it in node.json("sources") if it["name"] == source][-1]
+
+
+def await_state(node, source, state):
+    until(f"`{source}` is {state}", lambda: state_of(node, source)["state"] == state)
+
+
+def resume(node, *arguments):
+    """What the command has found in the partitions."""
+    [result] = node.json("sources", "resume", *arguments)
+    return {partition["basis"] for source in result["sources"] for partition in source["partitions"]}
+
+
+def refusal(node, *arguments):
+    done = node.command(*arguments, check=False)
+    assert done.returncode, done.stdout
+    return done.stdout + done.stderr
+
+
 def await_count(node, view, count, *flags):
     until(f"`{view}` counts {count}", lambda: all(read(node, view, *flags, user=it) == count for it in USERS[:4]))
 

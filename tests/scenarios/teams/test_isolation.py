@@ -84,9 +84,10 @@ WHOLE_CLUSTER = {
     "Drain": {"undo": True},
     "GetRanges": {"busy": True},
     "SetHealthReference": {"clear": True},
+    "PurgeSource": {"source": "none"},
     "/metrics": {},
 }
-LISTS = ("Describe", "GetStatus", "GetDefinitions", "GetUsage", "GetBackfill", "ListSinks", "ListTables")
+LISTS = ("Describe", "GetStatus", "GetDefinitions", "GetUsage", "GetBackfill", "ListSinks", "ListTables", "ListSources")
 # Their empty request is the only one. All other methods get it too.
 WITHOUT_NAMES = (
     *LISTS,
@@ -133,6 +134,8 @@ def named_requests(team):
         "Apply": [{"files": files, "only": True, "dry_run": True, "backfill": True}],
         "Import": [{"source": source, "dry_run": True}],
         "PutImportFile": [{"source": source}],
+        "StopSources": [{"sources": [table]}],
+        "ResumeSources": [{"sources": [source], "dry_run": True}],
         "SyncTable": [{"table": table}, {"table": table, "compare": True}],
         "ShowSinkRecord": [sink | {"keys": keys}],
         "ResendSink": [sink],

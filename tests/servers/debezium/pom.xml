@@ -1,5 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What tests/servers/debezium/connect runs: Kafka Connect, which the broker's jars lack. It passes kafka.version. -->
+<!-- What tests/servers/debezium/connect runs: Kafka Connect and MirrorMaker 2, which the broker's jars lack. It passes
+     kafka.version. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>featuregrid</groupId>
@@ -10,6 +11,11 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-runtime</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
     </dependency>
     <dependency>

@@ -274,7 +274,7 @@ impl ControlCoordinator {
             }
             CoordinatorPhase::Reading(fetch) => {
                 let manifests = manifests_of(fetch.done()?, out);
-                match manifests {
+                match manifests.filter(|manifests| !self.is_overtaken_by(manifests)) {
                     Some(manifests) => {
                         self.record_manifests(&manifests);
                         Some(CoordinatorPhase::Relisting(LeaseListing::all()))
@@ -357,6 +357,9 @@ impl ControlCoordinator {
         let have_all_reported = has_no_new_node && self.writers.iter().all(|writer| self.reports.contains_key(writer));
 
         let mut ranges = self.proposal.ranges.clone();
+        if self.proposal.entry.change.is_resume() {
+            return ranges;
+        }
         if self.are_reports_trusted() && (have_all_reported || enabled(Mutation::B11TrustsOldManifests)) {
             ranges.retain(|range| !self.has_owner_reported(range));
         }
@@ -382,6 +385,13 @@ impl ControlCoordinator {
 
     fn has_many_ranges(&self) -> bool {
         self.proposal.ranges.len() > MANIFESTS_IN_HOLD_MAX
+    }
+
+    /// Whether the entry resumes a source from other snapshots than these.
+    fn is_overtaken_by(&self, manifests: &BTreeMap<RangeId, Manifest>) -> bool {
+        let ControlChange::Sources { change, .. } = &self.proposal.entry.change else { return false };
+        manifests.iter().any(|(range, manifest)| change.is_overtaken_by(*range, &manifest.positions))
+            && !enabled(Mutation::M4LateSnapshot)
     }
 
     fn is_split(&self) -> bool {

@@ -119,10 +119,6 @@ struct Hold {
 }
 
 impl Hold {
-    fn is_split(&self) -> bool {
-        matches!(self.entry.change, ControlChange::Split { .. })
-    }
-
     /// Sends the report to the coordinator, and repeats it periodically, since messages may be lost.
     fn report_if_due(&mut self, now: MonotonicTime, level: FormatLevel, out: &mut Vec<OwnershipEffect>) {
         let has_stopped = self.frontier.is_some() && !self.awaits_writes;
@@ -238,10 +234,10 @@ impl ControlParticipant {
         self.layout.as_ref()
     }
 
-    /// Whether the entry that holds this node is a split.
+    /// Whether the entry that holds this node forbids new manifests, as a split does.
     #[must_use]
-    pub fn is_held_by_split(&self) -> bool {
-        matches!(&self.state, ParticipantState::Holding(hold) if !hold.ignored && hold.is_split())
+    pub fn are_manifests_frozen(&self) -> bool {
+        matches!(&self.state, ParticipantState::Holding(hold) if !hold.ignored && hold.entry.change.freezes_manifests())
     }
 
     /// Allows the report for a split. The new ranges are derived from the manifests (snapshot descriptions) of the old
@@ -454,7 +450,7 @@ impl ControlParticipant {
             out.push(OwnershipEffect::Hold { index: entry.index });
         }
         self.state = ParticipantState::Holding(Box::new(Hold {
-            awaits_writes: matches!(entry.change, ControlChange::Split { .. }),
+            awaits_writes: entry.change.freezes_manifests(),
             entry,
             since: now,
             frontier: None,

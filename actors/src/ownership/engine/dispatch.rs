@@ -480,12 +480,12 @@ impl OwnershipEngine {
         }
         self.ended_leases.merge(coordinator.into_ended_leases());
 
-        // An aborted upgrade or erasure is not retried, because its caller must first ask the nodes or the loaders
-        // again.
+        // An aborted upgrade, erasure or resume is not retried, because its caller must first ask the nodes or the
+        // loaders again, or read the snapshots.
         let is_single_attempt = self
             .proposal
             .as_ref()
-            .is_some_and(|proposal| proposal.upgrade.is_some() || proposal.change.erasure().is_some());
+            .is_some_and(|proposal| proposal.upgrade.is_some() || proposal.change.is_single_attempt());
         match &conclusion {
             ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
             | ProposalOutcome::Amended

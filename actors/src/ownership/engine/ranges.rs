@@ -20,14 +20,14 @@ use crate::ports::{MonotonicTime, RequestIdAllocator};
 impl OwnershipEngine {
     /// Whether a new manifest write may start, as opposed to the retry of one that was already sent.
     pub(super) fn may_write(&self, now: MonotonicTime) -> bool {
-        self.is_leased(now) && !self.participant.as_ref().is_some_and(ControlParticipant::is_held_by_split)
+        self.is_leased(now) && !self.participant.as_ref().is_some_and(ControlParticipant::are_manifests_frozen)
     }
 
-    /// Lets the node report to the coordinator of a split as soon as no manifest write is in flight. Commits that have
-    /// not been sent yet wait for the decision on the split.
+    /// Lets the node report to the coordinator of a split or a resume as soon as no manifest write is in flight. Commits
+    /// that have not been sent yet wait for the decision.
     pub(super) fn check_writes_in_flight(&mut self) {
         let Some(participant) = &mut self.participant else { return };
-        if !participant.is_held_by_split() {
+        if !participant.are_manifests_frozen() {
             return;
         }
 

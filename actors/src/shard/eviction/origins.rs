@@ -5,37 +5,42 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::limits::SOURCES_MAX;
+use featuregrid_protocol::limits::SOURCE_IDS_END;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::shard::frontier::max_event_time;
 
-const _: () = assert!(SOURCES_MAX <= u64::BITS as usize);
+const WORD_BITS: usize = u64::BITS as usize;
+const WORDS: usize = SOURCE_IDS_END.div_ceil(WORD_BITS);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PageOrigins {
     /// One bit per source. A source keeps its id in all later plans.
-    sources: u64,
+    sources: [u64; WORDS],
     /// Whether a page belongs to a prepared view, the hidden view that a backfill is building.
     pub(super) is_prepared: bool,
 }
 
 impl PageOrigins {
     /// Replaces new combinations once the ids have run out. A superset only causes extra reads and a later expiry.
-    const ANY: Self = Self { sources: u64::MAX, is_prepared: true };
+    const ANY: Self = Self { sources: [u64::MAX; WORDS], is_prepared: true };
 
     pub(super) fn add(&mut self, source: SourceId) {
-        self.sources |= 1 << source.0;
+        let id = usize::from(source.0);
+        self.sources[id / WORD_BITS] |= 1 << (id % WORD_BITS);
     }
 
     pub(super) fn contains(self, source: SourceId) -> bool {
-        self.sources & (1 << source.0) != 0
+        let id = usize::from(source.0);
+        self.sources[id / WORD_BITS] & (1 << (id % WORD_BITS)) != 0
     }
 
     /// The event time that all of these sources have reached.
     pub(super) fn slowest_clock(self, clocks: &[Timestamp]) -> Timestamp {
-        // The ids from the lowest set bit to the highest.
-        let ids = self.sources.trailing_zeros()..u64::BITS - self.sources.leading_zeros();
+        // In each word, the ids from the lowest set bit to the highest.
+        let words = (0..).step_by(WORD_BITS).zip(self.sources);
+        let ids =
+            words.flat_map(|(first, bits)| first + bits.trailing_zeros()..first + u64::BITS - bits.leading_zeros());
         let sources = ids.map(|id| SourceId(id as u16)).filter(|source| self.contains(*source));
         sources.map(|source| max_event_time(clocks, source)).min().unwrap_or(Timestamp::MIN)
     }
@@ -75,7 +80,17 @@ mod tests {
     use super::*;
 
     fn origins(sources: u64) -> PageOrigins {
-        PageOrigins { sources, is_prepared: false }
+        let mut origins = PageOrigins::default();
+        origins.sources[0] = sources;
+        origins
+    }
+
+    #[test]
+    fn source_with_a_high_id_has_its_own_bit() {
+        let mut origins = PageOrigins::default();
+        origins.add(SourceId(129));
+        assert_eq!([1, 129].map(|id| origins.contains(SourceId(id))), [false, true]);
+        assert_eq!(origins.slowest_clock(&Vec::from_iter((0..130).map(Timestamp))), Timestamp(129));
     }
 
     #[test]

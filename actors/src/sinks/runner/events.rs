@@ -251,9 +251,21 @@ impl SinkRunner {
                 Ok(chunks) => chunks.iter().map(|chunk| TriggerChunk::new(history, partition, chunk, None)).collect(),
                 Err(earliest) => {
                     // Whether later records are late depends on the deleted ones, so skip all the way to `until`, which
-                    // the ranges have applied (trace S13 in docs/internals/protocols.md).
-                    let explanation =
-                        format!("the topic no longer has the offsets before {earliest}; raise its retention");
+                    // the ranges have applied (trace S13 in docs/internals/protocols.md). After a gap of the source,
+                    // the position at which the ranges have continued is known too.
+                    let after_gap = history.latest().plan.skips().find(|(skipped, skip)| {
+                        **skipped == partition && (from.next + 1..=until.next).contains(&skip.next)
+                    });
+                    let (until, explanation) = match after_gap {
+                        Some((_, skip)) => (
+                            LogCursor { next: skip.next, max: skip.max },
+                            "the source was resumed after a gap".to_owned(),
+                        ),
+                        None => (
+                            until,
+                            format!("the topic no longer has the offsets before {earliest}; raise its retention"),
+                        ),
+                    };
                     let content = DeadLetterContent::Events(partition, from.next..until.next);
                     let skipped = SinkDeadLetter { reason: SinkFailure::Skipped, explanation, content };
                     self.outbox.push(now, TriggerOutcome::Failed(skipped), None, None);

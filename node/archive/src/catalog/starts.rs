@@ -66,7 +66,7 @@ pub(super) async fn unrecorded_replays(
     plan: &Plan,
     next: &HistoryFileName,
 ) -> Result<Option<ReplayedEvents>, StoreTimeoutError> {
-    let Some(source) = plan.sources.id_of(&next.source) else { return Ok(None) };
+    let Some(source) = plan.sources.id_of_stored(&next.source) else { return Ok(None) };
     let imported_until = plan.imports().imported_until(source);
     // Replays matter only with an import. Below this format level no starts are written, so none can have been lost.
     if imported_until == Timestamp::MIN || plan.sources[source].level < FormatLevel::HISTORY_STARTS {

@@ -23,12 +23,13 @@ use crate::catalog::{REQUESTS_MAX, SourceHistory, days_of, list_day, starts};
 use crate::{ListedHistoryFile, PastError};
 
 pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
+    super::purged::sweep_history(sweep).await?;
     let Some(retention) = sweep.settings.history else { return Ok(()) };
     let plan = &sweep.activations.latest().plan;
-    for (id, source) in plan.sources.with_ids() {
+    for (id, source) in plan.sources.stored() {
         // Tables are never trimmed, because the only record of a current row may be of any age.
         if !plan.sources.has_table_log(id) {
-            trim(sweep, id, &source.name, UtcDay::of(sweep.now - retention)).await?;
+            trim(sweep, id, source.stored_name(), UtcDay::of(sweep.now - retention)).await?;
         }
     }
     Ok(())

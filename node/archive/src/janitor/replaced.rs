@@ -90,7 +90,7 @@ pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepErr
 fn fills_of(plan: &Plan) -> Vec<(&str, ControlIndex)> {
     // A pending source is not in the served definitions: only a backfill has added it, or it was removed.
     let served = plan.sources.iter().filter(|source| !source.past.is_pending);
-    served.filter_map(|source| Some((source.name.as_str(), source.past.derived.fill?))).collect()
+    served.filter_map(|source| Some((source.stored_name(), source.past.derived.fill?))).collect()
 }
 
 /// The plans that were in force at some time in the last day, including the current one.

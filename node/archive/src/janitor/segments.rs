@@ -18,6 +18,7 @@ use crate::segments::segment_start;
 const LOGS_MAX: usize = 4;
 
 pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
+    super::purged::sweep_segments(sweep).await?;
     let plan = &sweep.activations.latest().plan;
     let durable = (sweep.durable)().ok_or(SweepError::Superseded)?;
     let mut logs: Vec<PartitionId> = durable.0.keys().copied().collect();

@@ -9,12 +9,13 @@ use thiserror::Error;
 use crate::obstacles::ObstacleReporter;
 
 const RESTORE_HELP: &str = "restore it from a copy of the object store";
+const RESUME_HELP: &str = "continue with `featuregrid sources resume`; see docs/operate/sources.md";
 
 #[derive(Debug, Error)]
 pub enum LogError {
     /// Retention deleted the next record. The partition halts; its state is intact up to there.
     #[error(
-        "{partition} of `{topic}`: offset {wanted} is needed, but retention has deleted the records before {earliest}; the state cannot be rebuilt from this log, so restore the records, or start a new cluster with another --store (without one, another --data)"
+        "{partition} of `{topic}`: offset {wanted} is needed, but retention has deleted the records before {earliest}; {RESUME_HELP}"
     )]
     Retention {
         topic: String,
@@ -47,7 +48,7 @@ pub enum LogError {
     DamagedSegment { object: String, why: String },
     /// The log ends before the position: it lost records, or is another topic of the same name. The partition halts.
     #[error(
-        "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log was cut at {end}; the topic has lost records, so start a new cluster with another --store (without one, another --data)"
+        "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log was cut at {end}; the topic has lost records; {RESUME_HELP}"
     )]
     Truncated {
         topic: String,
@@ -59,7 +60,7 @@ pub enum LogError {
     },
     /// The topic was deleted and created again: its offsets mean other records now. The partition halts.
     #[error(
-        "{partition} of `{topic}`: the topic was deleted and created again (its id was {was} and is {is}), so its offsets belong to other records; start a new cluster with another --store (without one, another --data), or rename the new topic and restore the old one"
+        "{partition} of `{topic}`: the topic was deleted and created again (its id was {was} and is {is}), so its offsets belong to other records; {RESUME_HELP}"
     )]
     Recreated {
         topic: String,
@@ -71,7 +72,7 @@ pub enum LogError {
     },
     /// An offset that was read holds another record now. The partition halts.
     #[error(
-        "{partition} of `{topic}` was truncated and refilled, or the topic was deleted and created again: offset {offset} holds another record than was read; start a new cluster with another --store (without one, another --data)"
+        "{partition} of `{topic}` was truncated and refilled, or the topic was deleted and created again: offset {offset} holds another record than was read; {RESUME_HELP}"
     )]
     Replaced { topic: String, partition: PartitionId, offset: Offset },
     /// The topic does not accept a record. Other records of the append may have been written.

@@ -7,7 +7,7 @@ pub enum SourceFaultKind {
     MissingTopic,
     /// A partition has no leader, which usually lasts only seconds.
     NoLeader,
-    /// The brokers refuse to describe the topic to this user.
+    /// The brokers refuse to describe the topic to this user, or to deliver its records.
     Denied,
     /// A segment of a table log or a derived log does not decode.
     DamagedSegment,

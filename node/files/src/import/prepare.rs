@@ -120,7 +120,7 @@ pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<Source
 
 /// The source with this name, unless it has `row_key`, is a table, or is derived.
 pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
-    let source = plan.sources.id_of(name).ok_or_else(|| {
+    let source = plan.sources.id_of(name).filter(|id| !plan.sources[*id].has_ended()).ok_or_else(|| {
         ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.sources.names()))
     })?;
     match plan.sources[source].kind {

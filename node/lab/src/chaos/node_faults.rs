@@ -238,7 +238,7 @@ impl EventLog for Faulty<Arc<dyn EventLog>> {
         self.inner.follow(plan)
     }
 
-    fn name(&self, partition: PartitionId) -> &str {
+    fn name(&self, partition: PartitionId) -> String {
         self.inner.name(partition)
     }
 

@@ -91,7 +91,7 @@ async fn begin(settings: &DemoSettings, resources: DemoResources) -> anyhow::Res
     let workload = settings.workload;
     let begin = Instant::now();
     let records = workload.display().records;
-    let log_name = resources.log.name(PartitionId(0)).to_owned();
+    let log_name = resources.log.name(PartitionId(0));
     let fresh = is_empty(&*resources.log)?;
     if fresh {
         let events = settings.events.unwrap_or(HISTORY);

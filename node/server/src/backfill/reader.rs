@@ -152,7 +152,7 @@ impl BackfillReader<'_> {
         let NodeServices { runtime, objects, .. } = self.services;
         for id in self.backfill.fills.keys() {
             let Entry::Vacant(unknown) = self.fills.entry(*id) else { continue };
-            let source = self.backfill.target.sources[*id].name.clone();
+            let source = self.backfill.target.sources[*id].stored_name().to_owned();
             match runtime.block_on(StoredFills::find(&**objects, &source, self.backfill.index)) {
                 Ok(Some(index)) => {
                     let blocks = StoredFills { store: Arc::clone(objects), runtime: runtime.clone(), source };

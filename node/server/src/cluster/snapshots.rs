@@ -25,6 +25,7 @@ use std::time::Duration;
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::replicas::ReplicaEvent;
 use featuregrid_actors::shard::{ScannedRange, SnapshotScope};
 use featuregrid_actors::snapshot::compaction::must_replace_parts;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
@@ -319,6 +320,19 @@ impl SnapshotContext {
         })
     }
 
+    /// Restores a replica that is behind its own snapshot in a partition that cannot be read. It has taken over the range
+    /// from a node that had read further, and could otherwise never be snapshotted or moved.
+    fn restore_if_stuck(&self, error: &SnapshotCommitError) {
+        if let SnapshotCommitError::Refused(CommitError::Behind { range, partition, .. }) = error
+            && self.progress.is_blocked(*partition)
+        {
+            tracing::info!(%range, %partition, "the replica cannot reach its snapshot, and is restored from it");
+            let ranges = RangeSet::from_iter([*range]);
+            self.ownership.report(ReplicaEvent::ShardLost(ranges.clone()));
+            self.ownership.report(ReplicaEvent::ShardBack(ranges));
+        }
+    }
+
     /// Makes one attempt: scans, encodes and commits the range, unless it is idle.
     async fn snapshot_range(&self, range: RangeId) -> Result<AttemptOutcome, SnapshotAttemptError> {
         let Some(manifest) = self.ownership.owned().of(range) else {
@@ -372,7 +386,7 @@ impl SnapshotContext {
         reservation.fill(snapshot.part.len());
 
         let bytes = snapshot.part.len() as u64;
-        self.ownership.commit(range, snapshot).await?;
+        self.ownership.commit(range, snapshot).await.inspect_err(|error| self.restore_if_stuck(error))?;
         drop(reservation);
 
         self.durability.count_part(bytes, is_delta);

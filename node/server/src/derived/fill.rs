@@ -197,7 +197,8 @@ impl RunningFill<'_> {
     }
 
     async fn is_stored(&self) -> Result<bool, ClassifiedError> {
-        Ok(StoredFills::find(&*self.services.objects, self.name, self.backfill.index).await?.is_some())
+        let name = self.backfill.target.sources[self.source].stored_name();
+        Ok(StoredFills::find(&*self.services.objects, name, self.backfill.index).await?.is_some())
     }
 
     /// The offsets up to which the history of a looked-up view is needed. An error describes what is not ready yet.
@@ -253,7 +254,7 @@ impl RunningFill<'_> {
     async fn await_history(&self, needed: OffsetVector) {
         let NodeServices { objects, history_flush, .. } = self.services;
         let target = &self.backfill.target;
-        let name = |source: SourceId| &target.sources[source].name;
+        let name = |source: SourceId| target.sources[source].stored_name();
         self.show("the event history");
         loop {
             let coverage: HistoryCoverage =
@@ -337,7 +338,7 @@ impl RunningFill<'_> {
             tracing::warn!(source = self.name, "{warning}");
         }
 
-        let fills = self.history_reader().fills(self.name);
+        let fills = self.history_reader().fills(&self.backfill.target.sources[self.source]);
         let entry = self.backfill.index;
         let stored = background::run(move || fills.publish(entry, &fill_index)).await;
         Ok(stored.map_err(ClassifiedError::internal)??)

@@ -235,6 +235,7 @@ impl<'a> ParentReader<'a> {
             ))
         };
 
+        let skipped_to = plan.sources[parent.source()].stream().skips.get(&parent).map_or(0, |skip| skip.next);
         let is_cancelled = AtomicBool::new(false);
         let reader = PastReader::new(&plan, self.services, &is_cancelled);
         for piece in reader.scan(&history, first..earliest, ScanLength::OneBatch)? {
@@ -242,6 +243,11 @@ impl<'a> ParentReader<'a> {
                 // A file with `is_missing` is a placeholder for records that were deleted before they could be
                 // archived.
                 HistoryPiece::File(file) if !file.footer.is_missing => *file,
+                // The operator has accepted the loss by resuming the parent after a gap.
+                HistoryPiece::File(file) if file.footer.to.next <= skipped_to => {
+                    loader.skip_to(partition, LogCursor { next: file.footer.to.next, max: file.footer.to.max });
+                    continue;
+                }
                 HistoryPiece::File(file) => return Err(lacks(file.footer.from.next.max(first), String::new())),
                 HistoryPiece::Gap(offset, lost) => {
                     return Err(lacks(offset, format!(" ({} {})", lost.object, lost.problem)));

@@ -63,7 +63,7 @@ impl DerivedSources {
 
         let derived = v1::DerivedSummary {
             // A derived source shares the imports of its parent, so this is the parent's name.
-            parent: source.import_name().to_owned(),
+            parent: source.root_name().to_owned(),
             copied,
             refused,
             records_behind: behind.sum(),
@@ -94,8 +94,8 @@ impl DerivedSources {
     /// The complete summaries of the derived sources in force, and of those that a backfill is adding. Queries the
     /// other nodes and the object store.
     pub(crate) async fn summarize(&self) -> Vec<v1::TableSummary> {
-        let logs: Vec<_> =
-            self.services.plans.latest().derivations().loaded_derived().flat_map(|source| self.logs(source)).collect();
+        let plan = self.services.plans.latest();
+        let logs: Vec<_> = plan.derivations().loaded_derived().flat_map(|source| self.logs(source)).collect();
         if logs.is_empty() {
             return self.known();
         }
@@ -111,7 +111,9 @@ impl DerivedSources {
 
             // Add the results of the last fill, which computed the lookups of past events.
             if derived.fill_index > 0 {
-                let request = StoredFills::index(&*self.services.objects, name, ControlIndex(derived.fill_index));
+                let stored_name = plan.sources.stored_name(name);
+                let request =
+                    StoredFills::index(&*self.services.objects, stored_name, ControlIndex(derived.fill_index));
                 match tokio::time::timeout(REPLY_TIMEOUT, request).await {
                     Ok(Ok(index)) => {
                         derived.filled = index.computed;

@@ -13,12 +13,11 @@
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_archive::PastError;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_erasure::{ErasureFindings, ObjectPass, PassCheckpoints};
-use featuregrid_object_store::read::list;
 use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::erasure::{Erasure, ErasureKey, ErasureProgress, RewriteCheckpoint};
 use featuregrid_protocol::history::HistoryCoverage;
@@ -26,12 +25,12 @@ use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::sinks::SinkPositions;
 
 use super::records;
 use crate::history::{EventHistoryError, HistoryChain};
 use crate::past::read_in_background;
 use crate::services::NodeServices;
+use crate::sinks::read_stored_positions;
 
 pub(super) enum RewriteOutcome {
     Complete,
@@ -78,9 +77,9 @@ async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) 
         }
 
         let history_end = if plan.derivations().is_removed_derived(id) {
-            chain_end(services, &source.name, partition).await.map_err(ClassifiedError::unavailable)?
+            chain_end(services, source.stored_name(), partition).await.map_err(ClassifiedError::unavailable)?
         } else {
-            coverage.sources.get(&source.name).map(|covered| covered.end(partition.number()))
+            coverage.sources.get(source.stored_name()).map(|covered| covered.end(partition.number()))
         };
         let is_written = history_end.is_some_and(|history_end| history_end >= end);
         if !is_written {
@@ -119,11 +118,7 @@ fn must_wait_for(plan: &Plan, sink: &SinkPlan, erasure: &Erasure) -> bool {
 
 /// Fails if the stored positions show that a sink has yet to deliver records before the erasure.
 async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) -> Result<(), ClassifiedError> {
-    let mut stored = SinkPositions::default();
-    for listed in list(&*services.objects, ObjectPrefix::SinkPositions).await? {
-        stored.merge(get_stored(&*services.objects, &listed.key).await?.unwrap_or_default());
-    }
-
+    let mut stored = read_stored_positions(&*services.objects).await?;
     for sink in plan.sinks.iter().filter(|sink| must_wait_for(plan, sink, erasure)) {
         let positions = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
         // The offset up to which the sink has delivered a partition's records for one key range.

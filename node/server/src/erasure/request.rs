@@ -50,7 +50,8 @@ impl ErasureService {
         let unknown = unknown_keys::warnings(&self.services, &plan, &checked.keys, deadline).await;
         let unplaced = UnplacedRows::find(&self.services, &plan).await;
         let views = plan.views.iter().filter(|view| view.keys.iter().any(|(name, _)| join_keys.contains(name)));
-        let sources = Vec::from_iter(plan.sources.iter().filter(|source| source.has_any_key(&join_keys)));
+        let sources =
+            Vec::from_iter(plan.sources.iter().filter(|source| source.has_any_key(&join_keys) && !source.is_purged()));
         Ok(PreparedErasure {
             requested,
             key_count: checked.keys.len(),

@@ -81,7 +81,7 @@ pub(crate) fn schemas(services: &NodeServices) -> SharedSchemas {
 /// `None` if the source has had no fill.
 pub(crate) fn filled_lookups(services: &NodeServices, source: &SourcePlan) -> Result<Option<FilledLookups>, PastError> {
     let store = Arc::clone(&services.objects);
-    let fills = StoredFills { store, runtime: services.runtime.clone(), source: source.name.clone() };
+    let fills = StoredFills { store, runtime: services.runtime.clone(), source: source.stored_name().to_owned() };
     source.past.derived.fill.map(|entry| fills.open(Some(entry))).transpose()
 }
 

@@ -18,7 +18,7 @@ use featuregrid_object_store::write::try_put;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryFileName, HistoryLink};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::position::RecordFingerprint;
+use featuregrid_protocol::position::{PartitionPosition, RecordFingerprint};
 
 use super::EventHistoryError;
 use super::file_builder::EncodedHistoryFile;
@@ -77,6 +77,12 @@ impl HistoryChain {
     #[must_use]
     pub fn end(&self) -> HistoryLink {
         self.end
+    }
+
+    /// The position of a reader that continues the chain, without counters.
+    #[must_use]
+    pub fn position(&self) -> PartitionPosition {
+        PartitionPosition { max: self.end.max, last: self.last, ..PartitionPosition::start(self.end.next) }
     }
 
     /// Advances past the files of other writers and past own writes whose outcome was unknown.

@@ -26,7 +26,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVector) -> HistoryCoverage {
     let written = progress.with_starts(written);
     let now = clock::wall();
-    let sources = plan.sources.with_ids().filter_map(|(id, source)| {
+    let sources = plan.sources.followed().filter_map(|(id, source)| {
         let ends = written.0.iter().filter(|(partition, _)| partition.source() == id);
         let coverage = SourceCoverage {
             complete_until: progress.staleness(id, &written).map(|age| now - age),
@@ -36,7 +36,7 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVec
         if coverage.ends.is_empty() || plan.derivations().is_removed_derived(id) {
             return None;
         }
-        Some((source.name.clone(), coverage))
+        Some((source.stored_name().to_owned(), coverage))
     });
     HistoryCoverage { sources: sources.collect() }
 }
@@ -49,8 +49,8 @@ pub(super) fn copied_topics<'a>(
 ) -> Vec<(&'a str, Timestamp)> {
     let now = clock::wall();
     let lags =
-        plan.sources.with_ids().filter_map(|(id, source)| Some((source, progress.loader_lag(plan, id, written)?)));
-    lags.map(|(source, lag)| (source.name.as_str(), now - lag)).collect()
+        plan.sources.followed().filter_map(|(id, source)| Some((source, progress.loader_lag(plan, id, written)?)));
+    lags.map(|(source, lag)| (source.stored_name(), now - lag)).collect()
 }
 
 /// Merges `coverage` into the stored record, so that a node that lags never moves it backwards.

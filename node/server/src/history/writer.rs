@@ -89,9 +89,16 @@ pub struct HistoryContext {
 }
 
 impl HistoryContext {
+    /// The visible offsets of the sources that have not ended.
+    fn followed_offsets(&self) -> OffsetVector {
+        let mut offsets = (self.visible_offsets)();
+        offsets.0.retain(|partition, _| self.progress.contains(*partition));
+        offsets
+    }
+
     /// The visible offsets of the partitions that have a history.
     fn recorded_offsets(&self) -> OffsetVector {
-        let mut offsets = (self.visible_offsets)();
+        let mut offsets = self.followed_offsets();
         if self.is_minimal {
             let plan = self.plans.latest();
             let sources: BTreeSet<_> = offsets.0.keys().map(|partition| partition.source()).collect();
@@ -204,7 +211,7 @@ impl HistoryWriter {
             bytes: count(&self.counters.bytes),
             files: count(&self.counters.files),
             missing: count(&self.counters.missing),
-            lag: (self.context.visible_offsets)().0.into_iter().map(lag).collect(),
+            lag: self.context.followed_offsets().0.into_iter().map(lag).collect(),
         }
     }
 
@@ -356,7 +363,8 @@ impl WriterThread<'_> {
             return false;
         }
         let Some(source) = plan.source(partition.source()) else { return false };
-        let Ok(Some(chain)) = self.runtime.block_on(HistoryChain::find(Arc::clone(store), &source.name, partition))
+        let Ok(Some(chain)) =
+            self.runtime.block_on(HistoryChain::find(Arc::clone(store), source.stored_name(), partition))
         else {
             return false;
         };
@@ -389,7 +397,7 @@ impl WriterThread<'_> {
         let mut covered = coverage::measure(&plan, progress, written);
         if self.context.is_minimal {
             covered.sources.retain(|name, _| {
-                plan.sources.id_of(name).is_some_and(|source| plan.derivations().needs_history(source))
+                plan.sources.id_of_stored(name).is_some_and(|source| plan.derivations().needs_history(source))
             });
             if covered.sources.is_empty() {
                 return;
@@ -398,7 +406,7 @@ impl WriterThread<'_> {
 
         // `complete` does not wait for a source that cannot be read.
         let is_readable =
-            |name: &str| plan.sources.id_of(name).is_some_and(|id| !progress.is_source_blocked(&plan, id));
+            |name: &str| plan.sources.id_of_stored(name).is_some_and(|id| !progress.is_source_blocked(&plan, id));
         let readable = covered.sources.iter().filter(|(name, _)| is_readable(name));
         let of_logs = readable.map(|(_, source)| source.complete_until).min().unwrap_or(Some(clock::wall()));
         let of_topics = topics.iter().map(|(_, time)| *time).min();
@@ -503,7 +511,8 @@ impl WriterThread<'_> {
     }
 
     fn may_write(&self, partition: PartitionId) -> bool {
-        !self.is_stopped() && self.context.ownership.is_leased() && !self.context.progress.is_blocked(partition)
+        let HistoryContext { ownership, progress, .. } = &*self.context;
+        !self.is_stopped() && ownership.is_leased() && progress.contains(partition) && !progress.is_blocked(partition)
     }
 
     /// Builds the file that continues the chain. Returns `None` if the node is stopping.
@@ -569,7 +578,7 @@ impl WriterThread<'_> {
         let HistoryContext { log, plans, progress, store, .. } = &*self.context;
         let plan = plans.latest();
         let source = plan.source(partition.source()).ok_or(EventHistoryError::NoSource(partition))?;
-        let found = self.runtime.block_on(HistoryChain::find(Arc::clone(store), &source.name, partition))?;
+        let found = self.runtime.block_on(HistoryChain::find(Arc::clone(store), source.stored_name(), partition))?;
         if found.is_some() || !self.may_write(partition) {
             return Ok(found);
         }
@@ -603,7 +612,9 @@ impl WriterThread<'_> {
         tracing::info!(%partition, from = next, "the event history starts");
         // `applied` is a lower bound for the next `applied_at`, and a new chain has none.
         let first_link = HistoryLink { next, max, logged, applied: Timestamp::MIN };
-        self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, first_link)).map(Some)
+        self.runtime
+            .block_on(HistoryChain::begin(Arc::clone(store), source.stored_name(), partition, first_link))
+            .map(Some)
     }
 
     /// Returns the log time of the first visible record from `next` on, and whether the search ran to its end.
@@ -625,7 +636,8 @@ impl WriterThread<'_> {
     }
 
     /// The position at which the history resumes after the log deleted records: the earliest snapshot position that the
-    /// log retains. Only snapshots have the maximum event time, which the lateness check needs.
+    /// log retains. Only snapshots have the maximum event time, which the lateness check needs. After a gap of the
+    /// source, the history continues where the ranges do.
     fn resume_position(
         &self,
         partition: PartitionId,
@@ -634,8 +646,13 @@ impl WriterThread<'_> {
     ) -> Result<PartitionPosition, EventHistoryError> {
         let owned = self.context.ownership.owned().all();
         let positions = owned.values().filter_map(|manifest| manifest.positions.get(&partition));
-        let first = positions.filter(|position| position.next >= earliest).min_by_key(|position| position.next);
-        let topic = self.context.log.name(partition).to_owned();
+        let plan = self.context.plans.latest();
+        let after_gap = plan.source(partition.source()).and_then(|source| source.stream().skips.get(&partition));
+        let first = positions
+            .chain(after_gap)
+            .filter(|position| position.next >= earliest)
+            .min_by_key(|position| position.next);
+        let topic = self.context.log.name(partition);
         first.cloned().ok_or(EventHistoryError::LogTruncated { topic, partition, wanted, earliest })
     }
 
@@ -688,7 +705,7 @@ impl WriterThread<'_> {
             if next > before {
                 last_progress = Instant::now();
             } else if last_progress.elapsed() >= STALL_TIMEOUT {
-                let topic = log.name(partition).to_owned();
+                let topic = log.name(partition);
                 return Err(EventHistoryError::LogStalled { topic, partition, next, seconds: STALL_TIMEOUT.as_secs() });
             }
         }

@@ -15,7 +15,7 @@ use featuregrid_base::log::{
     SourceFaultKind, TopicIdentity,
 };
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
-use featuregrid_protocol::limits::SOURCES_MAX;
+use featuregrid_protocol::limits::SOURCE_IDS_END;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
@@ -37,7 +37,7 @@ pub struct CombinedLog {
     topics: Arc<dyn EventLog>,
     logs: Arc<SegmentLogs>,
     /// The segmented sources, indexed by source id. The entry of a source that is read from a topic stays unset.
-    segmented: Arc<[OnceLock<SegmentedSource>; SOURCES_MAX]>,
+    segmented: Arc<[OnceLock<SegmentedSource>; SOURCE_IDS_END]>,
 }
 
 struct CombinedConsumer {
@@ -65,10 +65,10 @@ impl CombinedLog {
 
     fn add_segmented_sources(&self, plan: &Plan) {
         for (id, source) in plan.sources.with_ids().filter(|(_, source)| source.has_segments()) {
-            self.segmented[usize::from(id.0)].get_or_init(|| {
+            let segmented = self.segmented[usize::from(id.0)].get_or_init(|| {
                 // The single log of a table is opened now, and the logs of a derived source on first use.
                 let mut logs = BTreeMap::new();
-                if source.table().is_some() {
+                if source.table().is_some() && !source.has_ended() {
                     logs.insert(PartitionId::of_table(id), self.logs.of(id));
                 }
                 SegmentedSource {
@@ -77,6 +77,10 @@ impl CombinedLog {
                     logs: Mutex::new(logs),
                 }
             });
+            // A log is polled for as long as it is open.
+            if source.has_ended() {
+                segmented.logs.lock().clear();
+            }
         }
     }
 
@@ -117,8 +121,8 @@ impl EventLog for CombinedLog {
         self.topics.follow(plan)
     }
 
-    fn name(&self, partition: PartitionId) -> &str {
-        self.segmented_source(partition).map_or_else(|| self.topics.name(partition), |source| &source.log_name)
+    fn name(&self, partition: PartitionId) -> String {
+        self.segmented_source(partition).map_or_else(|| self.topics.name(partition), |source| source.log_name.clone())
     }
 
     fn topic(&self, partition: PartitionId) -> TopicId {
@@ -162,6 +166,10 @@ impl EventLog for CombinedLog {
         Ok(damage.map(|why| SourceFault { kind: SourceFaultKind::DamagedSegment, why }))
     }
 
+    fn reader_fault(&self, source: SourceId) -> Option<SourceFault> {
+        self.topics.reader_fault(source)
+    }
+
     fn expect_topic(&self, source: SourceId, id: TopicId) {
         self.topics.expect_topic(source, id);
     }
@@ -172,7 +180,7 @@ impl EventLog for CombinedLog {
 
     fn expired(&self, partition: PartitionId, wanted: Offset, earliest: Offset) -> LogError {
         match self.log(partition) {
-            Some(log) => log.lost_segment(self.name(partition), wanted, earliest),
+            Some(log) => log.lost_segment(&self.name(partition), wanted, earliest),
             None => self.topics.expired(partition, wanted, earliest),
         }
     }
@@ -237,7 +245,7 @@ impl LogConsumer for CombinedConsumer {
                 continue;
             };
             let reusable = earlier.remove(&partition).filter(|reader| reader.next == next);
-            let reader = reusable.unwrap_or_else(|| SegmentReader::new(log, self.log.name(partition), next));
+            let reader = reusable.unwrap_or_else(|| SegmentReader::new(log, &self.log.name(partition), next));
             self.segment_readers.insert(partition, reader);
         }
 

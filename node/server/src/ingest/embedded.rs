@@ -270,8 +270,8 @@ impl EventLog for EmbeddedLog {
         self.with_sources(plan.sources.len()).map(drop)
     }
 
-    fn name(&self, _: PartitionId) -> &str {
-        &self.shared.name
+    fn name(&self, _: PartitionId) -> String {
+        self.shared.name.clone()
     }
 
     fn topic(&self, _: PartitionId) -> TopicId {
@@ -279,7 +279,7 @@ impl EventLog for EmbeddedLog {
     }
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
-        Ok(self.ends().0.into_keys().collect())
+        Ok(self.ends().0.into_keys().filter(|partition| !partition.source().is_reserved()).collect())
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {

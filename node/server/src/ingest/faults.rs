@@ -42,19 +42,29 @@ impl FaultWatch {
 
         let mut has_changed = false;
         for (id, source) in plan.sources.with_ids() {
+            // A source that has ended or been resumed has lost its fault.
+            if !progress.faults.contains(id)
+                && let Some(obstacle) = self.obstacles.remove(&id)
+            {
+                obstacle.clear();
+            }
+
             let is_retried = is_retry_due && progress.faults.contains(id);
-            if !(source.has_segments() || is_retried || suspected == SuspectedTopics::All) {
+            let is_suspected = source.has_segments() || is_retried || suspected == SuspectedTopics::All;
+            let of_readers = log.reader_fault(id);
+            let is_new_to_readers = of_readers.is_some() && !progress.faults.contains(id);
+            if source.has_ended() || !(is_suspected || is_new_to_readers) {
                 continue;
             }
 
-            let fault = log.fault(id)?;
+            let fault = log.fault(id)?.or(of_readers);
             if let Some(fault) = &fault {
                 let obstacle = self.obstacles.entry(id).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Log));
                 obstacle.report(format!("{} `{}`: {fault}", source.noun(), source.name), fault.help());
             } else if let Some(obstacle) = self.obstacles.remove(&id) {
                 obstacle.clear();
             }
-            has_changed |= progress.set_fault(id, fault);
+            has_changed |= progress.unless_outdated(plan, || progress.set_fault(id, fault)).unwrap_or(true);
         }
         Ok(has_changed)
     }

@@ -18,7 +18,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The partitions of the sources of `plan`. An embedded log may have more.
 pub fn partitions_of(log: &dyn EventLog, plan: &Plan) -> Result<Vec<PartitionId>, LogError> {
-    Ok(log.partitions()?.into_iter().filter(|partition| plan.source(partition.source()).is_some()).collect())
+    Ok(log
+        .partitions()?
+        .into_iter()
+        .filter(|partition| plan.source(partition.source()).is_some_and(|source| !source.has_ended()))
+        .collect())
 }
 
 /// The partitions of `sources`, which are asked for one by one, so that no other topic has to exist.

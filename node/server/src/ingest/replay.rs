@@ -79,6 +79,11 @@ impl ActiveReplays {
         self.running.remove(&(partition, id));
     }
 
+    pub(super) fn close_all(&mut self, partition: PartitionId) {
+        self.running.retain(|(replayed, _), _| *replayed != partition);
+        self.lost.retain(|(replayed, ..)| *replayed != partition);
+    }
+
     /// Returns the requested chunks that are ready.
     pub(super) fn pull(&mut self, context: &IngestContext) -> Vec<PulledChunk> {
         let mut pulled = std::mem::take(&mut self.lost);

@@ -7,6 +7,7 @@ use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::{RecordError, get_or_create, get_stored};
 use featuregrid_protocol::ids::TopicId;
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::topics::KnownTopic;
 
 /// The recorded topic ids, with a local cache.
@@ -22,8 +23,10 @@ impl KnownTopics {
         Self { store, known: BTreeMap::new() }
     }
 
-    pub async fn recorded_id(&self, name: &str) -> Result<Option<TopicId>, RecordError> {
-        let stored = get_stored::<KnownTopic>(&*self.store, &ObjectKey::Topic(name.to_owned())).await?;
+    /// The id of the first topic that the source has read.
+    pub async fn first_id(&self, source: &SourcePlan) -> Result<Option<TopicId>, RecordError> {
+        let stored =
+            get_stored::<KnownTopic>(&*self.store, &ObjectKey::Topic(source.topic_record().to_owned())).await?;
         Ok(stored.map(|topic| topic.id))
     }
 
@@ -40,6 +43,13 @@ impl KnownTopics {
         };
         Ok((known != id).then_some(known))
     }
+}
+
+/// The id of the topic that a source reads now, given that of its first topic.
+#[must_use]
+pub fn id_in_force(source: &SourcePlan, first_id: Option<TopicId>) -> Option<TopicId> {
+    let resumed = source.stream().binding.as_ref().filter(|binding| binding.resumed.is_some());
+    resumed.map_or(first_id, |binding| binding.id)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use featuregrid_object_store::record::RecordError;
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
 use featuregrid_protocol::plan::Plan;
 
@@ -60,17 +60,26 @@ impl WatchError {
 /// A topic id cannot be recorded.
 pub async fn check_topic_ids(
     known_topics: &mut KnownTopics,
+    plan: &Plan,
     found: Vec<TopicIdentity>,
     progress: &IngestProgress,
 ) -> Result<Vec<HaltedPartition>, RecordError> {
     let mut halted = Vec::new();
     for TopicIdentity { source, name, id, .. } in found {
-        // `check_id` returns the recorded id if it differs.
-        let Some(was) = known_topics.check_id(&name, id).await? else { continue };
-        for partition in progress.partitions().into_iter().filter(|partition| partition.source() == source) {
-            progress.halt(partition, &LogError::recreated(&name, partition, was, id).to_string());
-            halted.push(HaltedPartition(partition));
-        }
+        // The log may follow a later plan already.
+        let Some(declared) = plan.source(source).filter(|declared| declared.bound_topic() == name) else { continue };
+        let other_id = match declared.stream().binding.as_ref().filter(|binding| binding.resumed.is_some()) {
+            Some(binding) => binding.id.filter(|expected| *expected != id),
+            None => known_topics.check_id(declared.topic_record(), id).await?,
+        };
+        let Some(was) = other_id else { continue };
+
+        progress.unless_outdated(plan, || {
+            for partition in progress.partitions_of(source) {
+                progress.halt(partition, &LogError::recreated(&name, partition, was, id).to_string());
+                halted.push(HaltedPartition(partition));
+            }
+        });
     }
     Ok(halted)
 }
@@ -105,13 +114,13 @@ fn poll_interval(partitions: usize) -> Duration {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HaltedPartition(PartitionId);
+pub struct HaltedPartition(pub PartitionId);
 
 pub struct TopicWatcher {
     pub log: Arc<dyn EventLog>,
     pub plans: Arc<PlanRegistry>,
-    /// How many sources the log has.
-    pub sources: usize,
+    /// The index of the plan that the log follows.
+    pub followed: Option<ControlIndex>,
     /// The recorded id of each topic.
     pub known: KnownTopics,
     pub start_offsets: StartOffsets,
@@ -125,9 +134,10 @@ pub struct TopicWatcher {
 impl TopicWatcher {
     async fn poll(&mut self, obstacle: &ObstacleReporter) -> Result<(), WatchError> {
         let plan = self.plans.latest();
-        if plan.sources.len() > self.sources {
+        if self.followed != Some(plan.index) {
             self.log.follow(&plan)?;
-            self.sources = plan.sources.len();
+            self.progress.follow(&plan);
+            self.followed = Some(plan.index);
         }
 
         let at = clock::monotonic();
@@ -140,14 +150,21 @@ impl TopicWatcher {
         }
 
         let found = self.log.identities()?;
-        let has_fault = |source| self.progress.faults.contains(source);
-        let is_listed = |source: &SourceId| !has_fault(*source) && !has_fault(plan.sources.root_source(*source));
-        let listed = Vec::from_iter(plan.sources.ids().filter(is_listed));
-        let is_complete = is_discovery_complete(&plan, &listed, &partitions_before, &found);
-
-        for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
+        let halted = check_topic_ids(&mut self.known, &plan, found.clone(), &self.progress).await?;
+        for &HaltedPartition(partition) in &halted {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
+
+        // The topic of a stopped source, like a re-created one, may be another topic of that name.
+        let is_own_topic = |source: SourceId| {
+            !self.progress.faults.contains(source)
+                && plan.sources[source].stop_offsets().is_none()
+                && halted.iter().all(|HaltedPartition(partition)| partition.source() != source)
+        };
+        let followed = plan.sources.followed().map(|(id, _)| id);
+        let listed =
+            Vec::from_iter(followed.filter(|id| is_own_topic(*id) && is_own_topic(plan.sources.root_source(*id))));
+        let is_complete = is_discovery_complete(&plan, &listed, &partitions_before, &found);
         // Listing the partitions also tells the client their leaders, which may be why it got no ends.
         let listing = if is_complete && ends.is_ok() { Ok(()) } else { self.discover_partitions(&listed).await };
 
@@ -161,13 +178,16 @@ impl TopicWatcher {
 
         let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.
-        if self.progress.partitions() == partitions_before {
+        if self.progress.partitions() != partitions_before {
+            return Ok(());
+        }
+        self.progress.unless_outdated(&plan, || {
             for (partition, end) in &ends.0 {
                 self.progress.set_log_end(*partition, *end);
             }
             self.progress.faults.learn_ends(&ends);
             self.progress.record_ends_under(&plan, LogEndSample { at, ends });
-        }
+        });
         Ok(())
     }
 
@@ -257,6 +277,13 @@ mod tests {
     async fn recreated_topic_halts_only_its_partitions() {
         let folder = tempfile::tempdir().unwrap();
         let open = || KnownTopics::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
+        let source = |topic| {
+            format!("{{ kafka: {{ topic: {topic} }}, format: json, fields: {{ id: id }}, event_timestamp: ts }}")
+        };
+        let sources = format!("sources: {{ a: {}, b: {} }}", source("payments"), source("clicks"));
+        let view = "feature_views: { v: { entity: e, source: a, features: { n: { count: true, window: 1h } } } }";
+        let text = format!("project: p\nentities: {{ e: {{ join_keys: [id] }} }}\n{sources}\n{view}");
+        let plan = featuregrid_protocol::definition::compile(&text, "test", None, ControlIndex(0)).unwrap();
         let other = PartitionId::of(SourceId(1), 0).unwrap();
         let progress = IngestProgress::new([PartitionId(0), PartitionId(1), other].map(|partition| (partition, 0)));
         let found = |id: u8| {
@@ -269,10 +296,10 @@ mod tests {
             vec![identity(0, "payments", id), identity(1, "clicks", 9)]
         };
         let mut known = open();
-        assert_eq!(check_topic_ids(&mut known, found(1), &progress).await.unwrap(), []);
+        assert_eq!(check_topic_ids(&mut known, &plan, found(1), &progress).await.unwrap(), []);
         let mut known = open();
-        assert_eq!(check_topic_ids(&mut known, found(1), &progress).await.unwrap(), []);
-        let halted = check_topic_ids(&mut known, found(2), &progress).await.unwrap();
+        assert_eq!(check_topic_ids(&mut known, &plan, found(1), &progress).await.unwrap(), []);
+        let halted = check_topic_ids(&mut known, &plan, found(2), &progress).await.unwrap();
         assert_eq!(halted, [HaltedPartition(PartitionId(0)), HaltedPartition(PartitionId(1))]);
         assert!(progress.halted(PartitionId(1)).unwrap().contains("deleted and created again"));
         assert_eq!(progress.running_partitions(), [other]);

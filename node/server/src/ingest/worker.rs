@@ -17,7 +17,9 @@
 //! of its partition; if that takes long, the partition is not fetched meanwhile. A shard whose queue is full blocks the
 //! loop, and with it fetching.
 
+mod counting;
 mod dispatch;
+mod source_changes;
 mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -138,8 +140,10 @@ impl IngestWorker {
     ) -> Self {
         let barrier = context.barrier.join();
         let plans = context.plans.history();
+        source_changes::announce(&context, &plans.latest().plan);
         let feeds: BTreeMap<_, _> = partitions
             .iter()
+            .filter(|partition| context.progress.contains(**partition))
             .map(|partition| (*partition, PartitionState::new(&context, &plans, *partition)))
             .collect();
         let mut sequential_queue = VecDeque::new();
@@ -303,6 +307,8 @@ impl IngestWorker {
         for shard in self.shards.iter().flatten() {
             send_activations(shard, new());
         }
+        source_changes::announce(&self.context, &plans.latest().plan);
+        self.drop_ended_sources();
         self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
 
         // Frames of a source without sinks are not paced, so its first sink must be told how far the ranges are. A
@@ -315,6 +321,7 @@ impl IngestWorker {
             }
         }
         self.plans = plans;
+        self.restart_sources_resumed_after(known);
     }
 
     /// Assigns partitions at their decoders' offsets: all of them, or only the current one in sequential mode.
@@ -613,6 +620,9 @@ impl IngestWorker {
 
         // The partition may belong to a new source.
         self.follow_plans();
+        if !self.context.progress.contains(partition) {
+            return;
+        }
         let mut actions = Vec::new();
         let mut state = PartitionState::new(&self.context, &self.plans, partition);
         state.feed.attach(now(), &self.attached, self.context.progress.start_offset(partition), &mut actions);
@@ -627,7 +637,11 @@ impl IngestWorker {
 
     /// Stops reading a partition that another thread has halted, and discards its decoded chunks.
     fn on_halted_elsewhere(&mut self, partition: PartitionId) {
-        let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
+        // The source may have been resumed since the command was sent.
+        let is_still_halted = self.context.progress.halted(partition).is_some();
+        let Some(state) = self.feeds.get_mut(&partition).filter(|state| is_still_halted && !state.halted) else {
+            return;
+        };
         state.halted = true;
         state.decoded.clear();
         self.needs_assignment = true;
@@ -655,6 +669,11 @@ impl IngestWorker {
         let first = self.context.plans.index_at_start();
         for shard in self.shards.iter().flatten() {
             send_activations(shard, self.plans.since(first));
+        }
+
+        // The shards have skipped what those definitions have given up.
+        for of_range in positions.values_mut() {
+            self.plans.latest().plan.skip_lost_records(of_range);
         }
 
         // A thread that has just begun has attached some ranges itself, and may have fed them since.
@@ -729,53 +748,6 @@ impl PartitionState {
             paced: HeldFrames::default(),
             waits: PartitionWaits::default(),
             halted: context.progress.halted(partition).is_some(),
-        }
-    }
-
-    /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count
-    /// nothing.
-    fn start_counting(&mut self, context: &IngestContext, partition: PartitionId) {
-        let decoder = self.feed.decoder().filter(|_| context.dead_letters.is_some());
-        self.meter = decoder
-            .and_then(|decoder| context.metrics.partition(partition, decoder.next(), &decoder.position().counters));
-        self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
-    }
-
-    /// A position has a fingerprint of its `last` record, to verify on a start that the topic is still the same. Counts
-    /// a start in Kafka from a position of a format level below 3, which lacks the fingerprint.
-    fn count_unverified(&self, context: &IngestContext, partition: PartitionId) {
-        let is_kafka = !context.log.is_embedded() && !context.plans.latest().sources.has_segments(partition.source());
-        if is_kafka
-            && self
-                .feed
-                .read_position()
-                .is_some_and(|position| position.last.is_none() && position.counters.records > 0)
-        {
-            context.metrics.unverified_starts.inc();
-        }
-    }
-
-    /// Adds the rounded and the absent input values to the metrics. Must precede [`Self::count`], after which the
-    /// records are no longer new.
-    fn count_fields(&mut self, context: &IngestContext) {
-        let Some(decoder) = self.feed.decoder() else { return };
-        let tally = decoder.take_rounding();
-        let is_new = decoder.next() > self.counted;
-        if !tally.is_empty() && is_new {
-            context.metrics.input_problems.add_rounding(decoder.record_decoder(), &tally);
-        }
-
-        let reports = decoder.take_absence();
-        if !reports.is_empty() {
-            context.metrics.input_problems.add_absence(decoder.record_decoder(), &reports, is_new);
-        }
-    }
-
-    /// Adds what was read since the last call to the metrics.
-    fn count(&mut self) {
-        let (Some(meter), Some(decoder)) = (&self.meter, self.feed.decoder()) else { return };
-        if decoder.next() > self.counted {
-            self.counted = meter.read_to(decoder.next(), &decoder.position().counters, &mut self.tally);
         }
     }
 }

@@ -4,7 +4,7 @@
 //! The *rebuild* is the replay of the log up to the end offsets found at startup. A *halted* partition is no longer
 //! read. A source with a *fault*, such as a deleted topic, is left out of the rebuild.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use featuregrid_actors::decode::LogEndSample;
@@ -17,9 +17,10 @@ use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_kafka::{KafkaCluster, check_topics, ensure_topic, wait_for_leaders};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::RecordError;
-use featuregrid_protocol::ids::{PartitionId, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
+use futures_util::future::try_join_all;
 
 use super::actors::ActorDependencies;
 use super::{DeadLetterTopicName, NodeStartError};
@@ -28,7 +29,7 @@ use crate::ingest::faults::FaultWatch;
 use crate::ingest::log_ends;
 use crate::ingest::log_start::partitions_of_each;
 use crate::ingest::start_offsets::StartOffsets;
-use crate::ingest::topics::KnownTopics;
+use crate::ingest::topics::{KnownTopics, id_in_force};
 use crate::ingest::watch::{self, TopicWatcher};
 use crate::services::bounds;
 use crate::state::plans::PlanRegistry;
@@ -55,9 +56,11 @@ impl LogOpening {
             self.progress.record_log_ends(sample.clone());
         }
 
+        let plan = self.plans.latest();
+        self.progress.follow(&plan);
         let has_started_without_brokers = self.progress.outage().is_some();
         if has_started_without_brokers {
-            Ok(self.add_stored_partitions(self.plans.latest().sources.ids()).await?)
+            Ok(self.add_stored_partitions(plan.sources.followed().map(|(id, _)| id)).await?)
         } else {
             self.inspect(outage_policy, &samples).await
         }
@@ -84,10 +87,12 @@ impl LogOpening {
     async fn inspect(&self, outage_policy: OutagePolicy, samples: &[LogEndSample]) -> Result<(), NodeStartError> {
         let log = Arc::clone(&self.log);
         let plan = self.plans.latest();
+        self.progress.follow(&plan);
+        let expected_ids = self.expect_topics(&plan).await?;
         let request_plan = Arc::clone(&plan);
-        let request = move || LogInspection::of(&*log, &request_plan, outage_policy);
+        let request = move || LogInspection::of(&*log, &request_plan, &expected_ids, outage_policy);
         // The policy decides whether to wait for brokers that do not answer.
-        let LogInspection { inspected_at, earliest_offsets, mut ends, topic_ids, faults } =
+        let LogInspection { inspected_at, earliest_offsets, mut ends, topic_ids, faults, unlisted } =
             outage_policy.spawn_request(request).await?;
 
         let stored = StartOffsets::of(Arc::clone(&self.objects));
@@ -101,11 +106,12 @@ impl LogOpening {
             self.progress.add(partition, first);
         }
 
-        ends.raise(&self.start_without(&plan, &faults, outage_policy).await?);
+        ends.raise(&self.start_without(&plan, &unlisted, &faults, outage_policy).await?);
         if self.log.is_embedded() {
             require_records(&*self.log, &plan, &ends, samples, &self.objects).await?;
         }
-        watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), topic_ids, &self.progress).await?;
+        watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), &plan, topic_ids, &self.progress)
+            .await?;
 
         self.progress.record_ends_under(&plan, LogEndSample { at: inspected_at, ends: ends.clone() });
         // The rebuild need not wait for a source that a backfill is still adding, because no read depends on it.
@@ -114,32 +120,51 @@ impl LogOpening {
         Ok(())
     }
 
-    /// Registers the sources with `faults` and their derived sources from the store. Returns the ends of those derived
-    /// logs, which can still be read.
+    /// Tells the log the id of each source's first topic, and returns the ids of the topics that are read now.
+    async fn expect_topics(&self, plan: &Plan) -> Result<BTreeMap<SourceId, TopicId>, RecordError> {
+        if self.log.is_embedded() {
+            return Ok(BTreeMap::new());
+        }
+
+        let known_topics = &KnownTopics::of(Arc::clone(&self.objects));
+        let in_kafka = Vec::from_iter(plan.sources.followed().filter(|(_, source)| !source.has_segments()));
+        let first_ids = try_join_all(in_kafka.iter().map(|(_, source)| known_topics.first_id(source))).await?;
+
+        let mut expected_ids = BTreeMap::new();
+        for ((id, source), first_id) in in_kafka.into_iter().zip(first_ids) {
+            if let Some(first_id) = first_id {
+                self.log.expect_topic(id, first_id);
+            }
+            expected_ids.extend(id_in_force(source, first_id).map(|topic_id| (id, topic_id)));
+        }
+        Ok(expected_ids)
+    }
+
+    /// Registers the `unlisted` sources from the store. Returns the ends that are known without their topics: those of
+    /// stopped sources and of derived logs.
     async fn start_without(
         &self,
         plan: &Plan,
+        unlisted: &BTreeSet<SourceId>,
         faults: &BTreeMap<SourceId, SourceFault>,
         outage_policy: OutagePolicy,
     ) -> Result<OffsetVector, NodeStartError> {
-        let unlisted = Vec::from_iter(plan.sources.ids().filter(|source| !is_listed(plan, faults, *source)));
         self.add_stored_partitions(unlisted.iter().copied()).await?;
-
-        let known_topics = KnownTopics::of(Arc::clone(&self.objects));
         for (source, fault) in faults {
             self.progress.set_fault(*source, Some(fault.clone()));
-            self.progress.faults.start_without_ends(*source);
-            if !plan.sources.has_segments(*source)
-                && let Some(id) = known_topics.recorded_id(&plan.sources[*source].topic).await?
-            {
-                self.log.expect_topic(*source, id);
+            if plan.sources[*source].stop_offsets().is_none() {
+                self.progress.faults.start_without_ends(*source);
             }
         }
 
         let log = Arc::clone(&self.log);
         let mut derived = self.progress.readable_partitions();
-        derived.retain(|partition| unlisted.contains(&partition.source()));
-        let (_, ends) = outage_policy.spawn_request(move || bounds(&*log, &derived)).await?;
+        derived
+            .retain(|partition| unlisted.contains(&partition.source()) && plan.sources.is_derived(partition.source()));
+        let (_, mut ends) = outage_policy.spawn_request(move || bounds(&*log, &derived)).await?;
+        for stop_offsets in plan.sources.iter().filter_map(SourcePlan::stop_offsets) {
+            ends.raise(stop_offsets);
+        }
         Ok(ends)
     }
 
@@ -155,8 +180,7 @@ impl LogOpening {
         let watcher = TopicWatcher {
             log: Arc::clone(&self.log),
             plans: Arc::clone(&self.plans),
-            // The watcher has not seen any source yet.
-            sources: 0,
+            followed: None,
             known: KnownTopics::of(Arc::clone(&self.objects)),
             start_offsets: StartOffsets::of(Arc::clone(&self.objects)),
             progress: Arc::clone(&self.progress),
@@ -212,29 +236,46 @@ struct LogInspection {
     ends: OffsetVector,
     topic_ids: Vec<TopicIdentity>,
     faults: BTreeMap<SourceId, SourceFault>,
+    /// The sources whose partitions the log cannot tell.
+    unlisted: BTreeSet<SourceId>,
 }
 
 impl LogInspection {
     /// Blocks. Only a server starts without a source, because a command needs the whole log.
-    fn of(log: &dyn EventLog, plan: &Plan, outage_policy: OutagePolicy) -> Result<Self, LogError> {
+    fn of(
+        log: &dyn EventLog,
+        plan: &Plan,
+        expected_ids: &BTreeMap<SourceId, TopicId>,
+        outage_policy: OutagePolicy,
+    ) -> Result<Self, LogError> {
         log.follow(plan)?;
         let inspected_at = clock::monotonic();
         let mut faults = BTreeMap::new();
         if outage_policy == OutagePolicy::Wait {
-            for source in plan.sources.ids() {
+            for (source, _) in plan.sources.followed() {
                 faults.extend(log.fault(source)?.map(|fault| (source, fault)));
             }
         }
 
-        let listed = plan.sources.ids().filter(|source| is_listed(plan, &faults, *source));
-        let (earliest_offsets, ends) = bounds(log, &partitions_of_each(log, listed)?)?;
-        Ok(Self { inspected_at, earliest_offsets, ends, topic_ids: log.identities()?, faults })
-    }
-}
+        // A topic with another id is another topic, and the topic of a stopped source may be one.
+        let topic_ids = log.identities()?;
+        let is_replaced = |source| {
+            let found = topic_ids.iter().find(|topic| topic.source == source);
+            found.zip(expected_ids.get(&source)).is_some_and(|(topic, expected)| topic.id != *expected)
+        };
+        let is_own_topic = |source| {
+            !faults.contains_key(&source) && plan.sources[source].stop_offsets().is_none() && !is_replaced(source)
+        };
+        // A derived source has the partitions of its parent.
+        let (listed, unlisted): (BTreeSet<SourceId>, _) = plan
+            .sources
+            .followed()
+            .map(|(source, _)| source)
+            .partition(|source| is_own_topic(*source) && is_own_topic(plan.sources.root_source(*source)));
 
-/// Whether the log can list the partitions of a source. A derived source has those of its parent.
-fn is_listed(plan: &Plan, faults: &BTreeMap<SourceId, SourceFault>, source: SourceId) -> bool {
-    !faults.contains_key(&source) && !faults.contains_key(&plan.sources.root_source(source))
+        let (earliest_offsets, ends) = bounds(log, &partitions_of_each(log, listed)?)?;
+        Ok(Self { inspected_at, earliest_offsets, ends, topic_ids, faults, unlisted })
+    }
 }
 
 #[must_use]
@@ -270,8 +311,9 @@ async fn require_records(
     for offsets in snapshot_offsets.chain(sampled_ends) {
         for (partition, needed) in offsets.0 {
             let end = ends.get(partition);
-            if !plan.sources.has_segments(partition.source()) && needed > end {
-                let file = log.name(partition).to_owned();
+            let is_exempt = |source: &SourcePlan| source.has_segments() || source.has_ended();
+            if !plan.source(partition.source()).is_some_and(is_exempt) && needed > end {
+                let file = log.name(partition);
                 return Err(NodeStartError::ShortLog { file, partition, end, needed });
             }
         }

@@ -14,7 +14,7 @@ use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::HistoryBookmark;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::ingest::dead_letters::DeadLetterStore;
@@ -117,6 +117,12 @@ impl RetentionTask {
             plan.source(source).is_some_and(|source_plan| !source_plan.has_segments()) && !readers.contains_key(&source)
         };
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
+
+        let is_purged =
+            |source| plan.source(source).is_some_and(SourcePlan::is_purged) && !readers.contains_key(&source);
+        for partition in self.services.log.partitions()?.into_iter().filter(|partition| is_purged(partition.source())) {
+            self.trim_partition(&plan, partition, Offset::MAX, Timestamp::MAX).await?;
+        }
 
         for (holder, tables) in readers {
             // A holder without a table log is an event source, which needs the records that compaction would delete.

@@ -159,6 +159,8 @@ pub async fn status(node: &Node) -> NodeStatus {
     // parts cannot tell how many of the earlier rows were theirs.
     let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
+    // Ranges that skip records take over counters whose rows they have not applied.
+    can_check_views &= plan.skips().next().is_none();
     // The log of a derived source is copied from its parent's. Use the parent's end, so that records that are not
     // copied yet show as lag.
     let ends = plan.derivations().with_derived_ends(node.progress.log_ends());

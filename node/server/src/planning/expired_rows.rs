@@ -10,7 +10,7 @@ use super::{ChangePlanner, PlannedChange};
 
 impl ChangePlanner {
     pub(super) async fn warn_of_expired_rows(&self, planned: &mut PlannedChange) -> Result<(), ClassifiedError> {
-        for (id, after) in planned.target.sources.with_ids() {
+        for (id, after) in planned.target.sources.followed() {
             if !planned.served.source(id).is_some_and(|before| rows_expire_later(before, after)) {
                 continue;
             }

@@ -28,7 +28,14 @@ impl ChangePlanner {
     /// Adds a warning, which a person should confirm, for each new source of events that can use none of the records.
     pub(super) async fn warn_of_unusable_topics(&self, planned: &mut PlannedChange) {
         let added = planned.target.sources.with_ids().skip(planned.served.sources.len());
-        for (id, source) in added.filter(|(_, source)| !source.has_segments()) {
+        for (id, source) in added.filter(|(_, source)| !source.has_segments() && !source.has_ended()) {
+            if let Some(earlier) = planned.served.sources.iter().rfind(|it| it.name == source.name && !it.is_purged()) {
+                let (name, folder) = (&source.name, earlier.stored_name());
+                planned.warnings.push(format!(
+                    "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed one; to keep those events, import them again, for example from history/source={folder}"
+                ));
+            }
+
             let plan = Arc::new(planned.target.clone());
             let services = Arc::clone(&self.services);
             let request = move || try_newest_records(&*(services.open_log)(&plan)?, &plan, id);

@@ -409,7 +409,7 @@ impl<'a> BackfillDraft<'a> {
     /// *segments*.
     async fn require_topics(&self, new_sources: &[SourcePlan]) -> Result<(), ClassifiedError> {
         let Some(cluster) = self.services.kafka.clone() else { return Ok(()) };
-        let in_kafka = new_sources.iter().filter(|source| !source.has_segments());
+        let in_kafka = new_sources.iter().filter(|source| !source.has_segments() && !source.has_ended());
         let topics: Vec<String> = in_kafka.map(|source| source.topic.clone()).collect();
         let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
         required.await.map_err(ClassifiedError::internal)??;
@@ -516,7 +516,7 @@ impl<'a> BackfillDraft<'a> {
         let records_from = source.log_needed_from(from);
 
         // The time of the newest event that is read from neither the history nor the log.
-        let mut newest_unread = Timestamp::MIN;
+        let mut newest_unread = source.newest_in_gaps();
         // The time of the newest event that no import supplies either.
         let mut newest_uncovered = source.newest_missing(newest_unread);
         for (partition, found) in past.find(history_source, source, records_from, self.change.allow_gap).await? {
@@ -610,7 +610,7 @@ impl<'a> BackfillDraft<'a> {
     fn read_import(&mut self, target: &Plan, id: SourceId, first_row: Offset, index: &ImportIndex) {
         self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first_row));
 
-        let name = target.sources[id].import_name();
+        let name = target.sources[id].root_name();
         let reader = ImportReader::new(target, id, &index.tables);
         let warning =
             |column| format!("the import of `{name}` has no column `{column}`, so it is null in those events");

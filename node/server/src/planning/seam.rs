@@ -76,7 +76,7 @@ impl ChangePlanner {
     pub(crate) async fn check_import(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
         if let Some(import) = backfill.request.import.as_ref().filter(|import| import.rows > 0) {
             let source = &backfill.target.sources[import.source];
-            let stored = require_stored(&*self.services.objects, &source.name, import.id).await;
+            let stored = require_stored(&*self.services.objects, source.stored_name(), import.id).await;
             stored.map_err(PastError::of)?;
         }
         self.check_addition(served, backfill).await

@@ -32,7 +32,7 @@ use super::replay::{DeadLetterSelection, replay};
 use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
 use super::service::{deadline, event_micros, read_status, unbounded_deadline};
-use super::{actor, apply, backfill, erase, explain, health, import, members, split, upgrade, usage};
+use super::{actor, apply, backfill, erase, explain, health, import, members, sources, split, upgrade, usage};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
 use crate::ingest::dead_letters::DeadLetter;
@@ -196,6 +196,7 @@ impl Admin for AdminService {
         let is_covered = |id| plan.source(id).is_some_and(|source| rights.covers(ObjectKind::Source, &source.name));
         let input_problems = self.node.metrics.input_problems.lines(state.index, is_covered);
 
+        let stopped = plan.sources.iter().filter(|source| source.stop_offsets().is_some());
         let mut reply = v1::GetStatusResponse {
             project: state.project,
             control_index: state.index.0,
@@ -209,6 +210,7 @@ impl Admin for AdminService {
                 .map(|source| source.name.clone())
                 .collect(),
             sources_needing_upgrade: sources_needing_upgrade(&plan),
+            stopped_sources: stopped.map(|source| source.name.clone()).collect(),
             lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self
@@ -392,6 +394,36 @@ impl Admin for AdminService {
         request: Request<v1::SplitRangesRequest>,
     ) -> Result<Response<v1::SplitRangesResponse>, Status> {
         split::split(&self.node, request.get_ref().ranges, unbounded_deadline(&request)).await.map(Response::new)
+    }
+
+    async fn list_sources(
+        &self,
+        request: Request<v1::ListSourcesRequest>,
+    ) -> Result<Response<v1::ListSourcesResponse>, Status> {
+        Ok(Response::new(sources::list(&self.node, CallerIdentity::of(request.extensions())).await))
+    }
+
+    async fn stop_sources(
+        &self,
+        request: Request<v1::StopSourcesRequest>,
+    ) -> Result<Response<v1::StopSourcesResponse>, Status> {
+        let (_, caller, request) = request.into_parts();
+        Ok(Response::new(sources::stop(&self.node, CallerIdentity::of(&caller), request).await?))
+    }
+
+    async fn resume_sources(
+        &self,
+        request: Request<v1::ResumeSourcesRequest>,
+    ) -> Result<Response<v1::ResumeSourcesResponse>, Status> {
+        let (_, caller, request) = request.into_parts();
+        Ok(Response::new(sources::resume(&self.node, CallerIdentity::of(&caller), request).await?))
+    }
+
+    async fn purge_source(
+        &self,
+        request: Request<v1::PurgeSourceRequest>,
+    ) -> Result<Response<v1::PurgeSourceResponse>, Status> {
+        Ok(Response::new(sources::purge(&self.node, request.into_inner()).await?))
     }
 
     async fn forget_member(

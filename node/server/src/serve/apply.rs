@@ -199,7 +199,18 @@ impl ApplyAttempt<'_> {
         self.check_target(&planned.target)?;
 
         self.add_warnings(&mut planned, must_wait);
+        if !request.dry_run && !request.remove_sources.is_empty() {
+            self.complete_history().await;
+        }
         carry_out(node, rights, planned, request.dry_run, deadline).await
+    }
+
+    /// Writes the event history before a source is removed, because nothing is added to it afterwards.
+    async fn complete_history(self) {
+        if let Some(writer) = &self.node.history_writer {
+            // The record of the history's end tells training sets if this has not succeeded.
+            let _ = tokio::time::timeout(self.deadline.remaining() / 2, writer.complete()).await;
+        }
     }
 
     /// Whether a *foreign* backfill is running: one with objects outside the scope of the files' owner or of the
@@ -290,7 +301,7 @@ impl ApplyAttempt<'_> {
     }
 
     fn files(self) -> Result<DefinitionSet, ClassifiedError> {
-        let v1::ApplyRequest { definitions, file, files, variables, only, .. } = self.request.clone();
+        let v1::ApplyRequest { definitions, file, files, variables, only, remove_sources, .. } = self.request.clone();
         if only {
             self.node.plans.format_level().require(FormatLevel::DEFINITION_FOLDERS, "--only")?;
         }
@@ -299,6 +310,7 @@ impl ApplyAttempt<'_> {
         let single = files.is_empty().then(|| DefinitionFile { name: file.clone(), text: definitions });
         let files = files.into_iter().map(|v1::DefinitionFile { name, text }| DefinitionFile { name, text });
         let set = DefinitionSet::merge(&file, &files.chain(single).collect::<Vec<_>>(), &variables, only)?;
+        let set = set.removing(&remove_sources);
         for name in variables.keys() {
             set.require_variable(name).map_err(ClassifiedError::invalid)?;
         }
@@ -344,7 +356,12 @@ impl ApplyAttempt<'_> {
     fn reply_if_repeated(self, change: &ChangeRequest, must_wait: bool) -> Option<v1::ApplyResponse> {
         let Self { node, served, .. } = self;
         let text = change.definitions.text();
-        let is_served = self.text == text && change.rebuild.is_empty() && change.fill.is_empty();
+        // Planning explains why a named source is not removed.
+        let is_removed = |name: &String| served.sources.id_of(name).is_some_and(|id| served.sources[id].has_ended());
+        let asks_for_more = !(change.rebuild.is_empty()
+            && change.fill.is_empty()
+            && self.request.remove_sources.iter().all(is_removed));
+        let is_served = self.text == text && !asks_for_more;
         let own_backfill = if must_wait { None } else { served.requested_backfill() };
         let Some(running) = own_backfill else {
             return is_served.then(|| v1::ApplyResponse {

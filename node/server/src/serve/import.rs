@@ -85,7 +85,8 @@ async fn check_or_begin(
         check_interval(&request, &proposal, earlier)?;
     }
 
-    let stored_files = check_files_and_store_index(node, &request, id, &index).await?;
+    let stored_files =
+        check_files_and_store_index(node, &request, served.sources[source].stored_name(), id, &index).await?;
     let mut response = v1::ImportResponse { stored_files, last_erasure, ..v1::ImportResponse::default() };
 
     // A running backfill is acceptable only if it belongs to this very import.
@@ -150,16 +151,17 @@ fn is_repetition(request: &v1::ImportRequest, proposal: &ImportProposal, past: &
 async fn check_files_and_store_index(
     node: &Node,
     request: &v1::ImportRequest,
+    stored_name: &str,
     id: ImportId,
     index: &ImportIndex,
 ) -> Result<Vec<u64>, ClassifiedError> {
-    let stored = stored_rows(&*node.objects, &request.source, id).await?;
+    let stored = stored_rows(&*node.objects, stored_name, id).await?;
     if !request.dry_run {
         if let Some(row) = index.files.iter().map(|file| file.first_row).find(|row| !stored.contains(row)) {
             return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
         }
         // The key without a row number is that of the index.
-        let key = ObjectKey::Import(request.source.clone(), id, None);
+        let key = ObjectKey::Import(stored_name.to_owned(), id, None);
         put_file(&*node.objects, key, request.index.clone()).await?;
     }
     Ok(stored.into_iter().collect())

@@ -199,9 +199,13 @@ fn deprecations(plan: &Plan, source: &str) -> Vec<String> {
 
 fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<SourceId, Status> {
     CallerRights::new(caller, plan, &[AccessRole::Push]).require(ObjectKind::Source, name)?;
-    let source = plan.sources.id_of(name).ok_or_else(|| {
+    let source = plan.sources.id_of(name).filter(|id| !plan.sources[*id].has_ended()).ok_or_else(|| {
         Status::not_found(format!("there is no source `{name}`; available: {}", plan.sources.names()))
     })?;
+    if plan.sources[source].stop_offsets().is_some() {
+        let advice = "nothing was appended; push the event again after `featuregrid sources resume`";
+        return Err(Status::failed_precondition(format!("source `{name}` is stopped; {advice}")));
+    }
     plan.sources[source].require_own_events().map(|()| source).map_err(Status::invalid_argument)
 }
 

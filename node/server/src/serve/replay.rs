@@ -9,7 +9,7 @@ use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::clock;
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::ObjectKind;
+use featuregrid_protocol::plan::{ObjectKind, SourcePlan};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
@@ -38,6 +38,8 @@ struct DeadLetterReplay<'a> {
     replaced: u64,
     /// The records that were left out, because they belong to erased keys.
     erased: u64,
+    /// The dead letters of stopped and removed sources.
+    unread: u64,
 }
 
 /// The dead letters that a caller has requested and is allowed to access.
@@ -96,6 +98,7 @@ pub(super) fn replay(
         after_import: 0,
         replaced: 0,
         erased: 0,
+        unread: 0,
     };
 
     let mut added = Ok(());
@@ -118,8 +121,16 @@ impl DeadLetterReplay<'_> {
         let node = self.node;
         // Records of tables and derived sources are never replayed: an old row would replace a newer one, and the
         // parent of a derived source would get the event twice.
-        let is_table_or_derived = node.plans.latest().sources.has_segments(dead_letter.partition.source());
+        let plan = node.plans.latest();
+        let source = plan.source(dead_letter.partition.source());
+        let is_table_or_derived = source.is_some_and(SourcePlan::has_segments);
+        // The topic of a stopped source may be left, and a later source of the same name reads the originals itself.
+        let is_unread = source.is_some_and(|source| source.has_ended() || source.stop_offsets().is_some());
+        if is_unread && !is_table_or_derived && self.selection.matches(&dead_letter) {
+            self.unread += 1;
+        }
         if is_table_or_derived
+            || is_unread
             || dead_letter.payload.is_none()
             || !self.selection.matches(&dead_letter)
             || node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?
@@ -183,7 +194,7 @@ impl DeadLetterReplay<'_> {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let Self { after_import, replaced, erased, .. } = *self;
+        let Self { after_import, replaced, erased, unread, .. } = *self;
         let twice = (after_import > 0).then(|| format!(
             "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, and otherwise only while the event history or the topic has them; to settle that, import that time again with --from and --until"
         ));
@@ -191,6 +202,8 @@ impl DeadLetterReplay<'_> {
             "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
         ));
         let erased = (erased > 0).then(|| format!("erased keys leave out {erased} of the records"));
-        twice.into_iter().chain(left_out).chain(erased).collect()
+        let unread =
+            (unread > 0).then(|| format!("{unread} records are left out, because their source is stopped or removed"));
+        twice.into_iter().chain(left_out).chain(erased).chain(unread).collect()
     }
 }

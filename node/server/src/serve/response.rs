@@ -105,8 +105,8 @@ impl ReplyLayout {
         let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
         let mut sources = Vec::new();
         for source in &plan.sources {
-            // A hidden source gets an empty name, so that the others keep their positions.
-            let name = if rights.sees_source(&source.name) { &source.name } else { "" };
+            // A hidden or ended source gets an empty name, so that the others keep their positions.
+            let name = if !source.has_ended() && rights.sees_source(&source.name) { &source.name } else { "" };
             sources.nested(SOURCES, |out| out.extend_from_slice(name.as_bytes()));
         }
 

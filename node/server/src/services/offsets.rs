@@ -19,11 +19,15 @@ impl NodeServices {
     pub async fn make_durable(&self, offsets: &OffsetVector) {
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         while !self.durable().is_some_and(|durable| durable.covers(offsets)) {
-            self.ownership.request_snapshots();
-            if let Some(cluster_members) = &self.cluster_members {
-                cluster_members.request_snapshots();
-            }
+            self.request_snapshots();
             backoff.pause().await;
+        }
+    }
+
+    pub(crate) fn request_snapshots(&self) {
+        self.ownership.request_snapshots();
+        if let Some(cluster_members) = &self.cluster_members {
+            cluster_members.request_snapshots();
         }
     }
 
@@ -54,8 +58,15 @@ impl NodeServices {
         self.ends_of(partitions).await
     }
 
-    /// Fails if a partition of the source has halted, or if the source has a fault.
+    /// Fails if a partition of the source has halted, or if the source is stopped or has a fault.
     pub(crate) fn require_readable(&self, plan: &Plan, source: SourceId) -> Result<(), ClassifiedError> {
+        if let Some(stopped) = plan.source(source).filter(|source| source.stop_offsets().is_some()) {
+            let name = &stopped.name;
+            return Err(ClassifiedError::refused(format!(
+                "source `{name}` is stopped; run `featuregrid sources resume {name}`"
+            )));
+        }
+
         let partitions = self.progress.partitions_of(source);
         if let Some(why) = partitions.into_iter().find_map(|partition| self.progress.halted(partition)) {
             return Err(ClassifiedError::damaged(why));

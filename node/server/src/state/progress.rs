@@ -1,10 +1,11 @@
 //! Ingest progress per partition, for status, waiting and metrics.
 //!
 //! A *frame* is a batch of decoded rows from one partition. A partition *halts* after an error that retries cannot fix.
-//! It is *blocked* if it has halted, or if its source has a *fault* such as a missing topic.
+//! It is *blocked* if it has halted, or if its source has a *fault* such as a missing topic. A *stopped* source can still
+//! be read up to its end, and the partitions of an *ended* one are forgotten.
 //! The log's end offsets are *sampled* periodically, and the samples tell how stale a state is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -14,7 +15,7 @@ use featuregrid_actors::tables::LoaderLag;
 use featuregrid_archive::segments::FirstLoads;
 use featuregrid_base::clock;
 use featuregrid_base::log::SourceFault;
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
@@ -30,6 +31,8 @@ use super::table_lag::TableLag;
 #[derive(Debug, Default)]
 pub struct IngestProgress {
     known: RwLock<KnownPartitions>,
+    /// The index of the last plan that `follow` has taken over.
+    followed: Mutex<Option<ControlIndex>>,
     /// Samples of the log's end offsets over time.
     ends: RwLock<LogEndHistory>,
     /// Notified of each sample, which may lower the staleness of a state.
@@ -58,12 +61,15 @@ pub struct IngestProgress {
     iterated: AtomicBool,
 }
 
-/// Partitions found so far. They only grow in number.
+/// Partitions found so far.
 #[derive(Debug, Default)]
 struct KnownPartitions {
     /// In discovery order. A partition's index here, and thus its reader, never changes.
     order: Vec<PartitionId>,
+    /// Lacks the partitions of the `ended` sources.
     partitions: BTreeMap<PartitionId, Arc<PartitionProgress>>,
+    ended: BTreeSet<SourceId>,
+    stopped: BTreeSet<SourceId>,
 }
 
 #[derive(Debug, Default)]
@@ -112,7 +118,7 @@ impl IngestProgress {
     /// Registers a partition and returns its discovery index; `None` if it was already known.
     pub fn add(&self, partition: PartitionId, start_offset: Offset) -> Option<usize> {
         let mut known = self.known.write();
-        if known.partitions.contains_key(&partition) {
+        if known.partitions.contains_key(&partition) || known.ended.contains(&partition.source()) {
             return None;
         }
 
@@ -123,6 +129,53 @@ impl IngestProgress {
         Some(discovery_index)
     }
 
+    /// Takes over the sources that have ended, stopped or been resumed under `plan`, unless a later plan is known.
+    pub fn follow(&self, plan: &Plan) {
+        let mut followed = self.followed.lock();
+        let earlier = *followed;
+        if earlier >= Some(plan.index) {
+            return;
+        }
+        *followed = Some(plan.index);
+
+        for (id, source) in plan.sources.with_ids() {
+            if source.has_ended() || (earlier.is_some() && source.resumed_at() > earlier) {
+                self.forget_log(id);
+            }
+        }
+
+        let mut known = self.known.write();
+        let sources = plan.sources.with_ids();
+        known.ended = sources.clone().filter(|(_, source)| source.has_ended()).map(|(id, _)| id).collect();
+        known.stopped = sources.filter(|(_, source)| source.stop_offsets().is_some()).map(|(id, _)| id).collect();
+        let KnownPartitions { partitions, ended, .. } = &mut *known;
+        partitions.retain(|partition, _| !ended.contains(&partition.source()));
+        drop(known);
+        self.rebuild.stopped.notify_waiters();
+    }
+
+    /// Forgets the halts, faults and end offsets of a source, because they are those of a log that it no longer reads.
+    fn forget_log(&self, source: SourceId) {
+        self.faults.forget(source);
+        for partition in self.partitions_of(source) {
+            let Some(progress) = self.of(partition) else { continue };
+            *progress.halted.lock() = None;
+            progress.log_end.store(0, Ordering::Relaxed);
+            progress.uncommitted_end.store(0, Ordering::Relaxed);
+            self.rebuild.leave_out(partition);
+        }
+    }
+
+    /// Calls `act` unless a later plan than `plan` has been taken over, which may have resumed a source on another topic.
+    pub fn unless_outdated<T>(&self, plan: &Plan, act: impl FnOnce() -> T) -> Option<T> {
+        let followed = self.followed.lock();
+        (*followed <= Some(plan.index)).then(act)
+    }
+
+    fn is_stopped(&self, source: SourceId) -> bool {
+        self.known.read().stopped.contains(&source)
+    }
+
     /// Every partition found so far, ascending.
     #[must_use]
     pub fn partitions(&self) -> Vec<PartitionId> {
@@ -131,7 +184,7 @@ impl IngestProgress {
 
     #[must_use]
     pub fn partition_count(&self) -> usize {
-        self.known.read().order.len()
+        self.known.read().partitions.len()
     }
 
     /// The partitions that have not halted, ascending.
@@ -159,23 +212,29 @@ impl IngestProgress {
         self.faults.contains(partition.source()) || self.halted(partition).is_some()
     }
 
-    /// Whether a partition of the source is blocked. A derived source also depends on its parent and on its lookups.
+    /// Whether the source is stopped or has a blocked partition. A derived source also depends on its parent and on its lookups.
     #[must_use]
     pub fn is_source_blocked(&self, plan: &Plan, source: SourceId) -> bool {
-        if !self.halted.load(Ordering::Relaxed) && !self.faults.has_seen_any() {
+        let root = plan.sources.root_source(source);
+        if self.is_stopped(root) {
+            return true;
+        }
+        if !self.halted.load(Ordering::Relaxed) && !self.faults.has_seen_any() && !plan.sources.is_derived(source) {
             return false;
         }
         let has_blocked = |source| self.partitions_of(source).into_iter().any(|partition| self.is_blocked(partition));
         has_blocked(source)
-            || has_blocked(plan.sources.root_source(source))
+            || has_blocked(root)
             || plan.derivations().looked_up(source).any(|view| self.is_source_blocked(plan, view.source))
     }
 
-    /// Whether the partition is blocked, or belongs to a derived source whose loader waits for a blocked one.
+    /// Whether the partition is blocked or stopped, or belongs to a derived source whose loader waits for such a one.
     #[must_use]
     pub fn is_stalled(&self, plan: &Plan, partition: PartitionId) -> bool {
         let source = partition.source();
-        self.is_blocked(partition) || (plan.sources.is_derived(source) && self.is_source_blocked(plan, source))
+        self.is_blocked(partition)
+            || self.is_stopped(source)
+            || (plan.sources.is_derived(source) && self.is_source_blocked(plan, source))
     }
 
     /// Records the fault of a source, or its end. Returns whether that is news.
@@ -232,15 +291,22 @@ impl IngestProgress {
     #[must_use]
     pub fn of_reader(&self, reader: usize, readers: usize) -> Vec<PartitionId> {
         let known = self.known.read();
-        known.order.iter().skip(reader).step_by(readers).copied().collect()
+        known
+            .order
+            .iter()
+            .skip(reader)
+            .step_by(readers)
+            .copied()
+            .filter(|partition| known.partitions.contains_key(partition))
+            .collect()
     }
 
     fn of(&self, partition: PartitionId) -> Option<Arc<PartitionProgress>> {
         self.known.read().partitions.get(&partition).cloned()
     }
 
-    /// Records a sample of log ends, after the topic ids were verified. Blocked partitions get an unreachable end, so
-    /// that no state counts as up to date with them.
+    /// Records a sample of log ends, after the topic ids were verified. Blocked and stopped partitions get an unreachable
+    /// end, so that no state counts as up to date with them.
     pub fn record_log_ends(&self, mut sample: LogEndSample) {
         sample.ends.0.extend(self.unreachable_ends());
         self.ends.write().push(sample);
@@ -258,8 +324,8 @@ impl IngestProgress {
     }
 
     fn unreachable_ends(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
-        let blocked = self.partitions().into_iter().filter(|partition| self.is_blocked(*partition));
-        blocked.map(|partition| (partition, Offset::MAX))
+        let is_unread = |partition: &PartitionId| self.is_blocked(*partition) || self.is_stopped(partition.source());
+        self.partitions().into_iter().filter(is_unread).map(|partition| (partition, Offset::MAX))
     }
 
     /// The approximate arrival time of a record: that of the first sample in which the log had this offset.

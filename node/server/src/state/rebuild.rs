@@ -88,6 +88,11 @@ impl RebuildProgress {
         self.stopped.notify_waiters();
     }
 
+    /// Stops waiting for a partition, whose end at the start was that of a log that is no longer read.
+    pub(super) fn leave_out(&self, partition: PartitionId) {
+        self.stops.lock().0.insert(partition, 0);
+    }
+
     /// The offsets that an earlier process may have served: the log ends at the start, lowered by `stop_at`.
     #[must_use]
     pub fn target(&self) -> OffsetVector {

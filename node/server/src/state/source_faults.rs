@@ -58,6 +58,14 @@ impl SourceFaults {
         self.state.write().current.insert(source, fault).is_none()
     }
 
+    /// Forgets all about a source that has ended or been resumed.
+    pub(super) fn forget(&self, source: SourceId) {
+        let FaultState { current, floor, without_ends } = &mut *self.state.write();
+        current.remove(&source);
+        without_ends.remove(&source);
+        floor.0.retain(|partition, _| partition.source() != source);
+    }
+
     /// Records that the node has started without the end offsets of a source.
     pub fn start_without_ends(&self, source: SourceId) {
         self.state.write().without_ends.insert(source);

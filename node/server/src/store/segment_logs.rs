@@ -53,7 +53,7 @@ impl NeededRecords {
             .collect();
 
         let mut requests = Vec::new();
-        for (id, source) in plan.sources.with_ids() {
+        for (id, source) in plan.sources.followed() {
             let mut add = |log| requests.push(Self::of(&**store, cluster, log, source.log_name()));
             match &source.kind {
                 SourceKind::Events => {}

@@ -67,7 +67,7 @@ fn compare_files(
     }
     ensure!(new_paths.len() == 1, "`plan` compares two files or folders; put the files of each version into a folder");
 
-    let new_files = owner.input(new_paths.clone()).read()?;
+    let new_files = owner.input(new_paths.clone()).read()?.removing(&change.remove_source);
     let old_plan = owner.input(vec![old_path.clone()]).plan()?;
     let new_plan = match change.from_now {
         true => from_now(&new_files, &old_plan, FormatLevel::NEWEST)?,
@@ -124,7 +124,7 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
 /// Compiles the plan that the cluster would have after `request`.
 fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequest) -> Result<Plan, DefinitionErrors> {
     // With --only, the files replace just one owner's part of the served definitions.
-    let all = files.applied_to(&served.text)?;
+    let all = files.applied_to(&served.text)?.removing(&request.remove_sources);
     if !request.backfill {
         return from_now(&all, &served.plan, served.level);
     }

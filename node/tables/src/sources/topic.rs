@@ -99,7 +99,7 @@ impl TopicSource {
         if self.cleanup.is_none()
             && let Some(cluster) = &self.kafka
         {
-            self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(partition)).map_err(waiting)?));
+            self.cleanup = Some((Instant::now(), topic_cleanup(cluster, &self.log.name(partition)).map_err(waiting)?));
         }
         self.cleanup_used = Instant::now();
 

@@ -250,7 +250,7 @@ impl LookedUpFacts {
             decoded_sources.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
         for view in &readable.views {
             if !sources_with_input.contains(&plan.sources.root_source(view.source)) {
-                let source = plan.source_of(view).import_name();
+                let source = plan.source_of(view).root_name();
                 bail!(
                     "`{derived_name}` looks up `{}`, for which there is no input; add --events {source}=PATH",
                     view.name

@@ -82,6 +82,7 @@ impl HistoryGroup {
 
         let (store, runtime) = reader.store();
         let files = ReadAhead::new(store, runtime, self.files.iter().cloned());
+        let mut reported_gap = None;
         let mut previous_end = match &self.previous {
             Some(file) => Some(reader.footer(file)?.to),
             None => None,
@@ -95,6 +96,16 @@ impl HistoryGroup {
                 feed.start_partition(partition, PartitionStart { cursor, first_offset })?;
             } else {
                 self.check_gap(reader, previous_end.as_ref(), Some(&footer.from), feed)?;
+            }
+            // The maximum event time of a file does not include the events that its source has lost before.
+            let gaps = self.source(feed).stream().gaps.iter();
+            let passed = gaps.filter(|gap| gap.ends.get(&partition.number()).is_some_and(|end| *end <= footer.to.next));
+            let newest_lost = passed.map(|gap| gap.newest).max();
+            if newest_lost > reported_gap {
+                reported_gap = newest_lost;
+                let place = format!("source `{}`", self.source(feed).root_name());
+                let newest = newest_lost.unwrap_or(Timestamp::MIN);
+                self.report_missing(Path::new(&place), footer.from.next, newest, "it was resumed after a gap", feed)?;
             }
             // The file is a placeholder for records that never reached the history.
             if footer.is_missing {

@@ -14,6 +14,9 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::plan::{PathStep, Plan, SourceKind, SourcePlan};
 
+/// The way to other settings for a source.
+const REMEDY: &str = "remove the source and add it again (docs/operate/sources.md)";
+
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
 pub(super) fn check(
     project: &LocatedText,
@@ -21,7 +24,11 @@ pub(super) fn check(
     previous: &Plan,
     errors: &mut ErrorCollector,
 ) {
-    require_unchanged(project.at, "project", &quoted(&previous.project), project.value == previous.project, errors);
+    if project.value != previous.project {
+        let was = quoted(&previous.project);
+        let why = "cannot change, because its state depends on it; keep it, or start a new cluster";
+        errors.add(project.at, format!("`project` is {was} in the running cluster and {why}"));
+    }
     for (draft, before) in sources.iter().zip(&previous.sources) {
         let Some(draft) = draft else { continue };
         if let Some(was) = conflicting_kind(draft, before, previous) {
@@ -78,8 +85,16 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
         let was = before.format.name();
         require_unchanged(format.at, "format", &was, format.value.name() == was, errors);
     }
-    if let Some(topic) = &draft.topic {
-        require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
+    if let Some(topic) = &draft.topic
+        && topic.value != before.topic
+        && before.stop_offsets().is_none()
+    {
+        let advice = format!("keep it, or run `featuregrid sources stop {}` first", before.name);
+        let was = quoted(&before.topic);
+        errors.add(
+            topic.at,
+            format!("`topic` is {was} in the running cluster and cannot change while it is read; {advice}"),
+        );
     }
 
     // `reading` is the version of the parsing rules. A change also alters the timestamp field, which is not reported
@@ -88,7 +103,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     if !is_same_reading {
         // The new value may come from the file's `version`, so the advice names the key.
         let was = before.reading.name();
-        let advice = format!("write `reading: {was}` in source {}, or start a new cluster", quoted(&before.name));
+        let advice = format!("write `reading: {was}` in source {}, or {REMEDY}", quoted(&before.name));
         let message = format!(
             "`reading` is {was} in the running cluster and cannot change, because its state depends on it; {advice}"
         );
@@ -117,7 +132,7 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
     let was = before.allowed_lateness;
     if lateness.value < was {
         let message = format!(
-            "`allowed_lateness` is {was} in the running cluster and cannot become lower, because its state depends on it; keep it, or start a new cluster"
+            "`allowed_lateness` is {was} in the running cluster and cannot become lower, because its state depends on it; keep it, or {REMEDY}"
         );
         return errors.add(lateness.at, message);
     }
@@ -156,7 +171,7 @@ fn check_id_retention(draft: &SourceDraft, before: &SourcePlan, errors: &mut Err
 fn require_unchanged(at: TextLocation, key: &str, was: &dyn Display, is_same: bool, errors: &mut ErrorCollector) {
     if !is_same {
         let message = format!(
-            "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster"
+            "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or {REMEDY}"
         );
         errors.add(at, message);
     }

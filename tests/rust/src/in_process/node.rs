@@ -340,7 +340,7 @@ async fn at_least_gives_read_your_writes() {
 async fn partitions_halt_when_retention_deleted_their_start() {
     struct ExpiredLog(EmbeddedLog);
     impl EventLog for ExpiredLog {
-        fn name(&self, partition: PartitionId) -> &str {
+        fn name(&self, partition: PartitionId) -> String {
             self.0.name(partition)
         }
         fn topic(&self, partition: PartitionId) -> featuregrid_protocol::ids::TopicId {
@@ -389,7 +389,7 @@ struct GrowingLog {
 }
 
 impl EventLog for GrowingLog {
-    fn name(&self, partition: PartitionId) -> &str {
+    fn name(&self, partition: PartitionId) -> String {
         self.log.name(partition)
     }
     fn topic(&self, partition: PartitionId) -> featuregrid_protocol::ids::TopicId {
@@ -543,7 +543,7 @@ struct PanickingLog {
 struct PanickingConsumer(Box<dyn featuregrid_base::log::LogConsumer>, Arc<AtomicU64>);
 
 impl EventLog for PanickingLog {
-    fn name(&self, partition: PartitionId) -> &str {
+    fn name(&self, partition: PartitionId) -> String {
         self.log.name(partition)
     }
     fn topic(&self, partition: PartitionId) -> featuregrid_protocol::ids::TopicId {

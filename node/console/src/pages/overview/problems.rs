@@ -81,6 +81,10 @@ impl ProblemList {
                 format!("The registry now has another schema for id {id}; the stored one stays in force"),
             );
         }
+        for source in &status.stopped_sources {
+            let remedy = format!("`featuregrid sources resume {source}` reads it again");
+            self.add(Bad, format!("Source `{source}` is stopped, and its values grow stale; {remedy}"));
+        }
         for source in &status.truncated_sources {
             let remedy = format!("`featuregrid import {source} FILES --until TIME` adds their events");
             self.add(Neutral, format!("The topic of `{source}` had already deleted records, or its import begins later than its events; {remedy}"));

@@ -165,15 +165,9 @@ impl PendingApply {
             }
             ProposalOutcome::Decided(ControlDecision::Aborted) => {
                 "a node did not report its offsets in time, or a range had no owner".clone_into(&mut self.why);
-                // The engine does not retry an upgrade or an erasure.
-                if matches!(
-                    self.change,
-                    RequestedChange::Level(_)
-                        | RequestedChange::Entry {
-                            change: ControlChange::Erase { .. } | ControlChange::EraseUnread { .. },
-                            ..
-                        }
-                ) {
+                let is_retried_by_engine =
+                    matches!(&self.change, RequestedChange::Entry { change, .. } if !change.is_single_attempt());
+                if !is_retried_by_engine {
                     self.time_out();
                     return None;
                 }

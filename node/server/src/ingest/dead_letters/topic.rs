@@ -12,8 +12,9 @@ use featuregrid_actors::decode::RawRecord;
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogError, LogEvent, RecordHeader, RecordRefusal};
 use featuregrid_kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId};
 
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
@@ -76,7 +77,7 @@ impl DeadLetterTopic {
         let plan = self.plans.latest();
         let (source, topic) = plan
             .source(dead_letter.partition.source())
-            .map(|source| (&*source.name, source.log_name()))
+            .map(|source| (source.stored_name(), source.log_name()))
             .unwrap_or_default();
         let (stage, message) = explain(&dead_letter.reason);
 
@@ -225,9 +226,16 @@ impl DeadLetterTopic {
             String::from_utf8(value.clone()?).ok()
         };
         let topic = text(&format!("{PREFIX}{TOPIC}"))?;
-        let source = self.plans.latest().sources.iter().position(|source| source.log_name() == topic)?;
+        let plan = self.plans.latest();
+        let has_read =
+            |source: &SourcePlan| source.log_name() == topic || source.stream().former_topics.contains(&topic);
+        // A topic may have been read by several sources, one after the other.
+        let mut readers = plan.sources.with_ids().filter(|(_, source)| has_read(source));
+        let stored_name = text(&format!("{PREFIX}{SOURCE}"));
+        let named = readers.clone().find(|(_, source)| Some(source.stored_name()) == stored_name.as_deref());
+        let (source, _) = named.or_else(|| readers.next())?;
         let number = text(&format!("{PREFIX}{PARTITION}"))?.parse().ok()?;
-        let partition = PartitionId::of(SourceId(source as u16), number)?;
+        let partition = PartitionId::of(source, number)?;
         Some((partition, text(&format!("{PREFIX}{OFFSET}"))?.parse().ok()?, text(CODE)?))
     }
 }

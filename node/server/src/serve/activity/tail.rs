@@ -122,8 +122,7 @@ impl SourceTail {
             return Ok(());
         }
 
-        // The `import_name` of a derived source is the name of its parent.
-        let parent = services.runtime.block_on(services.history_of(&self.plan, source.import_name()))?;
+        let parent = services.runtime.block_on(services.history_of(&self.plan, source.root_name()))?;
         let reader = PastReader::new(&self.plan, services, is_cancelled);
         for (partition, PartitionTail { unread, decoder }) in early {
             let inherited = unread.start..derived_start(partition).min(unread.end);

@@ -32,8 +32,8 @@ pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) ->
 
     let request = Arc::new(request);
     let row = (!request.is_index).then_some(request.first_row);
-    let key = ObjectKey::Import(request.source.clone(), ImportId(request.import), row);
     let mut plan = node.plans.latest();
+    let key = ObjectKey::Import(plan.sources.stored_name(&request.source).to_owned(), ImportId(request.import), row);
     let RewrittenObject { content, records: mut erased_rows } = without_erased_rows(node, &plan, &request).await?;
     if request.dry_run {
         return Ok(erased_rows);

@@ -14,7 +14,6 @@ use featuregrid_actors::replicas::ReplicaState;
 use featuregrid_base::clock;
 use featuregrid_base::log::LogError;
 use featuregrid_object_store::snapshot_cache::SnapshotCacheStats;
-use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
@@ -233,8 +232,8 @@ impl SampledMetrics {
 
     fn set_staleness(&self, node: &Node, plan: &Plan, positions: &PartitionPositions) {
         let applied_offsets = offsets(positions);
-        for (at, source) in plan.sources.iter().enumerate() {
-            if let Some(staleness) = node.progress.staleness(SourceId(at as u16), &applied_offsets) {
+        for (id, source) in plan.sources.followed() {
+            if let Some(staleness) = node.progress.staleness(id, &applied_offsets) {
                 self.staleness.get_or_create(&labels(&names::STALENESS, &[&source.name])).set(seconds(staleness));
             }
         }

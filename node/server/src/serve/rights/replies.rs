@@ -57,6 +57,7 @@ impl CallerRights<'_> {
         status.partial_features.retain(|partial| self.sees_feature(&partial.view, &partial.feature));
         status.truncated_sources.retain(|source| self.sees_source(source));
         status.sources_needing_upgrade.retain(|source| self.sees_source(source));
+        status.stopped_sources.retain(|source| self.sees_source(source));
         status.imports.retain(|import| self.sees_source(&import.source));
         status.derived_sources.retain(|source, _| self.covers(ObjectKind::Source, source));
 

@@ -31,9 +31,9 @@ impl DatedFiles {
     /// definitions that the round lacks.
     pub(super) async fn open(transfer: &ObjectTransfer<'_>, plan: &Plan) -> anyhow::Result<Self> {
         let mut histories = BTreeMap::new();
-        for source in &plan.sources {
-            histories
-                .insert(source.name.clone(), SourceHistory::open(&transfer.source, &source.name, Some(plan)).await?);
+        for (_, source) in plan.sources.stored() {
+            let name = source.stored_name();
+            histories.insert(name.to_owned(), SourceHistory::open(&transfer.source, name, Some(plan)).await?);
         }
         Ok(Self { histories, oldest: BTreeMap::new(), count: 0, unused: Vec::new() })
     }
@@ -120,7 +120,7 @@ impl DatedFiles {
             let ObjectKey::History(name) = key else { continue };
             let oldest = self.oldest.get(&(name.source.clone(), name.partition)).copied();
             let start = starts.get(&name.source, name.partition).or(oldest);
-            let is_table = plan.sources.id_of(&name.source).is_some_and(|id| plan.sources.has_table_log(id));
+            let is_table = plan.sources.id_of_stored(&name.source).is_some_and(|id| plan.sources.has_table_log(id));
             // The history of a table never expires.
             let has_expired = !is_table && start.is_some_and(|start| name.start() < start);
             if !has_expired && let Some(source) = verified.sources.get_mut(&name.source) {

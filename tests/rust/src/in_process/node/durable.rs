@@ -12,7 +12,7 @@ struct TrimmedLog {
 }
 
 impl EventLog for TrimmedLog {
-    fn name(&self, partition: PartitionId) -> &str {
+    fn name(&self, partition: PartitionId) -> String {
         self.log.name(partition)
     }
     fn topic(&self, partition: PartitionId) -> featuregrid_protocol::ids::TopicId {

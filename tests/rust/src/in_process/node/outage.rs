@@ -37,7 +37,7 @@ fn count_down(failures: &AtomicU64) -> Result<(), LogError> {
 }
 
 impl EventLog for FailingLog {
-    fn name(&self, partition: PartitionId) -> &str {
+    fn name(&self, partition: PartitionId) -> String {
         self.log.name(partition)
     }
     fn topic(&self, partition: PartitionId) -> TopicId {

@@ -1,0 +1,286 @@
+//! Resumes stopped or halted sources on the topics that their definitions name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use featuregrid_actors::resumption::{PartitionDecision, ReadPartition, ResumeBasis, ResumeChoice, decide_source};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::{background, clock};
+use featuregrid_kafka::{KafkaCluster, check_topics};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::source_change::{Resumption, SourceChange};
+use featuregrid_protocol::time::Timestamp;
+use tonic::Code;
+
+use super::SourceCommands;
+use super::search::TopicSearch;
+use crate::ingest::topics::{KnownTopics, id_in_force};
+use crate::services::{DEFAULT_ACTIVATION, NodeServices};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ResumeOptions {
+    pub(crate) start: StartChoice,
+    pub(crate) allow_gap: bool,
+    pub(crate) is_complete: bool,
+    pub(crate) is_dry_run: bool,
+}
+
+/// Where to continue a topic that lacks the last record that was read.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum StartChoice {
+    #[default]
+    ByContent,
+    Earliest,
+    /// Kafka's offsets, by partition number. The other partitions are decided by their content.
+    Offsets(BTreeMap<u32, Offset>),
+}
+
+#[derive(Debug)]
+pub(crate) struct ResumedSource {
+    pub(crate) source: SourceId,
+    id: Option<TopicId>,
+    pub(crate) partitions: BTreeMap<u32, PartitionDecision>,
+    pub(crate) newest_lost: Option<Timestamp>,
+}
+
+impl SourceCommands {
+    /// Resumes those of `sources` that are stopped or cannot be read. Also returns the warnings of the stop.
+    pub(crate) async fn resume(
+        &mut self,
+        mut sources: BTreeSet<SourceId>,
+        options: &ResumeOptions,
+    ) -> Result<(Vec<ResumedSource>, Vec<String>), ClassifiedError> {
+        sources.retain(|source| self.services.progress.is_source_blocked(&self.plan, *source));
+        if sources.is_empty() {
+            return Ok((Vec::new(), Vec::new()));
+        }
+        self.require_no_backfill()?;
+
+        // A refusal must leave a halted source as it is, because its other partitions may still be read.
+        let is_any_running = sources.iter().any(|source| self.plan.sources[*source].stop_offsets().is_none());
+        if is_any_running || options.is_dry_run {
+            let decided = self.decide(&sources, options).await?;
+            if options.is_dry_run {
+                return Ok((decided, Vec::new()));
+            }
+            self.require_consent(&decided, options)?;
+        }
+
+        let warnings = self.stop(&sources).await?;
+        let deadline = Instant::now() + DEFAULT_ACTIVATION.remaining();
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
+        // An attempt is aborted if a snapshot has advanced meanwhile, so each one finds the place anew.
+        let decided = loop {
+            let decided = self.decide(&sources, options).await?;
+            self.require_consent(&decided, options)?;
+            let resumptions = decided.iter().map(|resumed| (resumed.source, resumed.entry(&self.plan)));
+            match self.activate(SourceChange::Resume(resumptions.collect())).await {
+                Ok(()) => break decided,
+                Err(error) if error.code() == Code::DeadlineExceeded && backoff.pause_before(deadline).await => {}
+                Err(error) => return Err(error),
+            }
+        };
+        // The loaders of derived sources pass a gap when the history has recorded it.
+        self.services.history_flush.store(true, Ordering::Relaxed);
+        Ok((decided, warnings))
+    }
+
+    async fn decide(
+        &self,
+        sources: &BTreeSet<SourceId>,
+        options: &ResumeOptions,
+    ) -> Result<Vec<ResumedSource>, ClassifiedError> {
+        if let Some(cluster) = &self.services.kafka {
+            check_topics(cluster, &self.plan).await?;
+        }
+
+        let mut positions = self.positions(sources).await?;
+        let known_topics = KnownTopics::of(Arc::clone(&self.services.objects));
+        let is_empty = |source: &SourceId| {
+            positions.iter().all(|(partition, read)| partition.source() != *source || read.has_read_nothing())
+        };
+        let (empty, others): (Vec<SourceId>, Vec<SourceId>) = sources.iter().copied().partition(is_empty);
+
+        let mut decided: Vec<ResumedSource> = Vec::new();
+        for &source in others.iter().chain(&empty) {
+            // A source without records gives no evidence, so its topic counts as a mirror if that of another one is.
+            let is_mirrored = empty.contains(&source) && decided.iter().any(ResumedSource::is_in_mirror);
+            let search = SourceSearch {
+                services: Arc::clone(&self.services),
+                plan: Arc::clone(&self.plan),
+                source,
+                read_id: id_in_force(
+                    &self.plan.sources[source],
+                    known_topics.first_id(&self.plan.sources[source]).await?,
+                ),
+                partitions: positions.extract_if(.., |partition, _| partition.source() == source).collect(),
+                options: ResumeOptions { is_complete: options.is_complete || is_mirrored, ..options.clone() },
+            };
+            let searched = background::run_cancellable(move |is_cancelled| search.run(is_cancelled)).await;
+            let name = &self.plan.sources[source].name;
+            let searched = searched.map_err(ClassifiedError::internal).flatten();
+            decided.push(searched.map_err(|error| error.context(format!("source `{name}`")))?);
+        }
+        Ok(decided)
+    }
+
+    /// Refuses a gap that the operator has not allowed.
+    fn require_consent(&self, decided: &[ResumedSource], options: &ResumeOptions) -> Result<(), ClassifiedError> {
+        let Some(resumed) = decided.iter().find(|resumed| resumed.newest_lost.is_some()) else { return Ok(()) };
+        let first_gap = resumed.partitions.iter().find(|(_, decision)| decision.basis.has_gap());
+        let Some((number, decision)) = first_gap.filter(|_| !options.allow_gap) else { return Ok(()) };
+
+        let SourcePlan { name, topic, .. } = &self.plan.sources[resumed.source];
+        let (problem, alternative) = match decision.basis {
+            ResumeBasis::Expired => ("has deleted records that were not read", ""),
+            ResumeBasis::PartialMirror => ("lacks records that a snapshot or the event history still needs", ""),
+            _ => (
+                "lacks the last record that was read, or has it more than once",
+                "; if it is a mirror, wait until it has caught up; if it has exactly the events that were not read yet, add --complete",
+            ),
+        };
+        Err(ClassifiedError::refused(format!(
+            "source `{name}`: partition {number} of `{topic}` {problem}; with --allow-gap, the source continues, and its features have partial_coverage until their windows have passed the gap{alternative}"
+        )))
+    }
+}
+
+impl ResumedSource {
+    fn is_in_mirror(&self) -> bool {
+        self.partitions.values().any(|decision| decision.basis == ResumeBasis::Mirror)
+    }
+
+    fn entry(&self, plan: &Plan) -> Resumption {
+        Resumption {
+            topic: plan.sources[self.source].topic.clone(),
+            id: self.id,
+            partitions: self.partitions.iter().map(|(number, it)| (*number, it.resumption.clone())).collect(),
+            newest_lost: self.newest_lost,
+        }
+    }
+}
+
+/// The search for the place at which one source continues.
+struct SourceSearch {
+    services: Arc<NodeServices>,
+    plan: Arc<Plan>,
+    source: SourceId,
+    /// The id of the topic that was read.
+    read_id: Option<TopicId>,
+    partitions: BTreeMap<PartitionId, ReadPartition>,
+    options: ResumeOptions,
+}
+
+impl SourceSearch {
+    /// Blocks.
+    fn run(self, is_cancelled: &AtomicBool) -> Result<ResumedSource, ClassifiedError> {
+        let Self { services, plan, source, read_id, partitions, options } = &self;
+        let _runtime = services.runtime.enter();
+        let cluster = services.kafka.as_ref().ok_or_else(|| ClassifiedError::refused("this node has no --brokers"))?;
+        let topic_name = &plan.sources[*source].topic;
+        let topic = TopicSearch::open(cluster, topic_name, plan, &services.schemas, is_cancelled)?;
+        self.check_partitions(topic.partition_count()?)?;
+
+        let id = topic.id()?;
+        let mut inputs = BTreeMap::new();
+        for (partition, read) in partitions {
+            let found = topic.find(*partition, read, id.is_some() && id == *read_id)?;
+            let at = match &options.start {
+                StartChoice::ByContent => None,
+                StartChoice::Earliest => Some(found.earliest),
+                StartChoice::Offsets(offsets) => offsets.get(&partition.number()).copied(),
+            };
+            inputs.insert(
+                partition.number(),
+                (read.clone(), found, ResumeChoice { at, is_complete: options.is_complete }),
+            );
+        }
+
+        let decisions = decide_source(&inputs).map_err(|(number, refusal)| {
+            ClassifiedError::refused(format!("partition {number} of `{topic_name}`: {refusal}"))
+        })?;
+        let is_successor = decisions.values().all(|decision| decision.basis == ResumeBasis::Successor);
+        if is_successor && !partitions.values().all(ReadPartition::has_read_nothing) {
+            self.check_successor(cluster, id, is_cancelled)?;
+        }
+
+        let mut newest_lost = None;
+        for (partition, read) in partitions {
+            newest_lost =
+                newest_lost.max(self.newest_lost(&topic, *partition, read, &decisions[&partition.number()])?);
+        }
+        Ok(ResumedSource { source: *source, id, partitions: decisions, newest_lost })
+    }
+
+    /// Refuses `--complete` where the brokers show that it is wrong. `id` is that of the new topic.
+    fn check_successor(
+        &self,
+        cluster: &KafkaCluster,
+        id: Option<TopicId>,
+        is_cancelled: &AtomicBool,
+    ) -> Result<(), ClassifiedError> {
+        let source = &self.plan.sources[self.source];
+        let was_read = source.stream().former_topics.contains(&source.topic) || (id.is_some() && id == self.read_id);
+        if was_read && !matches!(self.options.start, StartChoice::Offsets(_)) {
+            let advice = "name the first new records with --at PARTITION=OFFSET, or use --allow-gap";
+            return Err(ClassifiedError::refused(format!("it has read `{}` before; {advice}", source.topic)));
+        }
+
+        // The old topic may be deleted, or on other brokers.
+        let old_name = source.bound_topic();
+        let old = TopicSearch::open(cluster, old_name, &self.plan, &self.services.schemas, is_cancelled);
+        let Some(old) = old.ok().filter(|_| old_name != source.topic) else { return Ok(()) };
+        if old.id()? != self.read_id {
+            return Ok(());
+        }
+        for (partition, read) in &self.partitions {
+            let (number, stopped_at) = (partition.number(), read.binding.kafka_offset(read.limit));
+            if old.uncommitted_end(*partition)? > stopped_at {
+                return Err(ClassifiedError::refused(format!(
+                    "partition {number} of the old topic `{old_name}` has unread records or an open transaction from offset {stopped_at} on; resume the source on that topic and stop it again, or use --allow-gap instead of --complete"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_partitions(&self, in_topic: usize) -> Result<(), ClassifiedError> {
+        let topic = &self.plan.sources[self.source].topic;
+        let needed = self.partitions.len();
+        if in_topic < needed {
+            let message =
+                format!("topic `{topic}` has {in_topic} partitions, and the source has {needed}; add partitions");
+            return Err(ClassifiedError::refused(message));
+        }
+        if let StartChoice::Offsets(offsets) = &self.options.start
+            && let Some(number) = offsets.keys().find(|number| **number as usize >= needed)
+        {
+            return Err(ClassifiedError::invalid(format!("--at names partition {number}, which the source lacks")));
+        }
+        Ok(())
+    }
+
+    /// An upper bound on the times of the events that a partition loses; `None` if it has no gap.
+    fn newest_lost(
+        &self,
+        topic: &TopicSearch<'_>,
+        partition: PartitionId,
+        read: &ReadPartition,
+        decision: &PartitionDecision,
+    ) -> Result<Option<Timestamp>, ClassifiedError> {
+        let now = clock::wall();
+        let newest_record = match decision.basis {
+            ResumeBasis::SameLog | ResumeBasis::Mirror | ResumeBasis::Successor => return Ok(None),
+            // Only records that another range has read are skipped.
+            ResumeBasis::PartialMirror => Timestamp::MIN,
+            ResumeBasis::Expired => topic.time_at(partition, decision.kafka_offset)?.map_or(now, |time| time.min(now)),
+            // The old topic may have got records until now.
+            ResumeBasis::Unmatched => now,
+        };
+        Ok(Some((newest_record + self.plan.sources[self.source].max_skew).max(read.furthest().max)))
+    }
+}

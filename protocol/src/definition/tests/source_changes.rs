@@ -1,0 +1,117 @@
+//! Sources that are removed, declared again, stopped and resumed.
+
+use super::*;
+use crate::control::{ControlChange, ControlEntry};
+use crate::ids::{Offset, PartitionId, SourceId};
+use crate::position::{ActivationPoint, OffsetVector, PartitionPosition, PartitionPositions};
+use crate::range::RangeId;
+use crate::source_change::{Continuation, PartitionBinding, PartitionResumption, Resumption, SourceChange};
+use crate::time::Timestamp;
+
+const FIRST: SourceId = SourceId(0);
+const PARTITION: PartitionId = PartitionId(0);
+
+/// Definitions in which each source has a view, and a topic of its own name.
+fn with_sources(names: &[&str]) -> String {
+    let source = |name| {
+        format!("  {name}: {{ kafka: {{ topic: {name} }}, format: json, fields: {{ id: id }}, event_timestamp: ts }}\n")
+    };
+    let view = |name| {
+        format!("  of_{name}: {{ entity: e, source: {name}, features: {{ n: {{ count: true, window: 1h }} }} }}\n")
+    };
+    let sources: String = names.iter().map(source).collect();
+    let views: String = names.iter().map(view).collect();
+    format!("project: p\nentities: {{ e: {{ join_keys: [id] }} }}\nsources:\n{sources}feature_views:\n{views}")
+}
+
+/// The plan after an entry that is activated at offset `next` of the first partition.
+fn activated(previous: &Plan, change: ControlChange, next: Offset) -> Plan {
+    let index = ControlIndex(previous.index.0 + 1);
+    let entry = ControlEntry { index, change, coordinator: Default::default(), nonce: Default::default() };
+    let at = ActivationPoint::start(OffsetVector([(PARTITION, next)].into()));
+    next_plan(Some(previous), &entry, FormatLevel::NEWEST, &at).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+fn declaring(previous: &Plan, names: &[&str]) -> Plan {
+    let change =
+        ControlChange::Definitions { definitions: with_sources(names), start_offsets: OffsetVector::default() };
+    activated(previous, change, 100)
+}
+
+fn changing(previous: &Plan, change: SourceChange) -> Plan {
+    activated(previous, ControlChange::Sources { definitions: with_sources(&["a", "b"]), change }, 100)
+}
+
+fn stopped(until: Offset) -> Plan {
+    let until = OffsetVector([(PARTITION, until)].into());
+    changing(&plan(&with_sources(&["a", "b"])), SourceChange::Stop { sources: [FIRST].into(), until })
+}
+
+fn at(next: Offset) -> PartitionPositions {
+    [(PARTITION, PartitionPosition::start(next))].into()
+}
+
+#[test]
+fn removal_must_name_its_source() {
+    let served = plan(&with_sources(&["a", "b"]));
+    let refusal = |names: &[&str], removed: &str, level| {
+        let set = DefinitionSet::of_text(with_sources(names), "d.yaml").removing(&[removed.to_owned()]);
+        set.plan_after(&served, level).err().map(|errors| errors.to_string()).unwrap_or_default()
+    };
+    assert_eq!(refusal(&["b"], "a", FormatLevel::NEWEST), "");
+    assert!(refusal(&["b"], "a", FormatLevel::FOUR).contains("featuregrid upgrade"));
+    assert!(refusal(&["b"], "c", FormatLevel::NEWEST).contains("--remove-source a"));
+    assert!(refusal(&["a", "b"], "a", FormatLevel::NEWEST).contains("still declared"));
+}
+
+#[test]
+fn ranges_skip_to_the_end_of_a_removed_source() {
+    let removed = declaring(&plan(&with_sources(&["a", "b"])), &["b"]);
+    assert!(removed.sources[FIRST].has_ended());
+    let mut positions = at(40);
+    removed.skip_lost_records(&mut positions);
+    assert_eq!(positions[&PARTITION].next, 100);
+}
+
+#[test]
+fn name_that_returns_is_another_source() {
+    let returned = declaring(&declaring(&plan(&with_sources(&["a", "b"])), &["b"]), &["a", "b"]);
+    assert_eq!(returned.sources.id_of("a"), Some(SourceId(2)));
+    assert_eq!([FIRST, SourceId(2)].map(|id| returned.sources[id].stored_name()), ["a", "a.2"]);
+}
+
+#[test]
+fn no_source_gets_the_id_of_a_backfill() {
+    let mut served = plan(&with_sources(&["s0"]));
+    for number in 1..limits::SOURCES_EVER_MAX {
+        let name = format!("s{number}");
+        served = declaring(&served, &[&name]);
+        let partition = PartitionId::of(served.sources.id_of(&name).unwrap(), 0).unwrap();
+        assert!(!partition.is_backfill() && partition.backfill().live() == partition, "{name}");
+    }
+    assert!(
+        mistakes(&with_sources(&["more"]), Some(&served))[0].contains("at most 256 sources and tables in its life")
+    );
+}
+
+#[test]
+fn stop_is_at_the_furthest_known_offset() {
+    for (stored, limit) in [(90, 100), (120, 120)] {
+        assert_eq!(stopped(stored).sources[FIRST].stop_offsets().unwrap().get(PARTITION), limit);
+    }
+}
+
+#[test]
+fn gap_flags_only_its_source_and_admits_only_the_snapshots() {
+    let continuation = Continuation::Skip { position: PartitionPosition::start(500), usual: 95, exceptions: [].into() };
+    let partitions = [(0, PartitionResumption { binding: PartitionBinding::default(), continuation })].into();
+    let resumption = Resumption { topic: "a".to_owned(), id: None, partitions, newest_lost: Some(Timestamp(7)) };
+    let change = SourceChange::Resume([(FIRST, resumption)].into());
+    let resumed = changing(&stopped(0), change.clone());
+
+    let missing = [FIRST, SourceId(1)].map(|id| resumed.feature_coverage().newest_missing(id, ControlIndex(0)));
+    assert_eq!(missing, [Timestamp(7), Timestamp::MIN]);
+    let range = RangeId::split_evenly(1)[0];
+    assert_eq!([90, 95, 100].map(|next| resumed.admits_replica(range, &at(next))), [false, true, false]);
+    assert_eq!([90, 95, 100].map(|next| change.is_overtaken_by(range, &at(next))), [false, false, true]);
+}

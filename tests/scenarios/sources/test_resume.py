@@ -1,0 +1,277 @@
+"""Sources that are stopped or halted, and continue in the same topic or in another one."""
+
+import json
+
+import pytest
+from confluent_kafka import Producer
+
+from clusters import Cluster, balanced
+from kafka_topics import Topic, halted, millis
+from servers import WAIT, featuregrid, until
+from two_topics import (
+    USERS,
+    TwoTopics,
+    await_count,
+    await_state,
+    erase,
+    is_partial,
+    read,
+    refusal,
+    resume,
+    send,
+    state_of,
+)
+
+HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
+SHORT = """sources: { clicks: { max_skew: 5s } }
+feature_views: { clicked: { features: { recent: { count: true, window: 10s } } } }
+"""
+DERIVED = """sources: { compared: { from: clicks, with: { before: paid }, fields: { earlier: before.n } } }
+feature_views:
+  again: { entity: user, source: compared, missing: empty, features: { n: { count: true, window: 1d } } }
+"""
+
+
+def copy(records, topic):
+    """Writes the records as a mirror does: to the same partitions, with their timestamps."""
+    described = ({"key": it.key(), "value": it.value(), "partition": it.partition()} for it in records)
+    topic.produce(it | {"timestamp": record.timestamp()[1]} for it, record in zip(described, records, strict=True))
+
+
+def shifted_topic(kafka, name):
+    """An empty topic whose offsets do not begin at 0."""
+    topic = Topic(kafka, 2, name=name)
+    topic.produce([{"value": "{}", "partition": 0}] * 1000 + [{"value": "{}", "partition": 1}] * 3)
+    topic.delete_records(1)
+    return topic
+
+
+def move(shop, node, topic):
+    file = shop.changed({"sources": {"clicks": {"kafka": {"topic": topic.name}}}})
+    node.command("apply", file, *WAIT)
+    return file
+
+
+@pytest.mark.quick
+def test_source_moves_to_a_mirror(servers, kafka):
+    shop = TwoTopics(servers, kafka, DERIVED)
+    node = shop.node(*HISTORY)
+    mirror = shifted_topic(kafka, "clicks_v2")
+    send(shop.clicks)
+    send(shop.clicks)
+    erase(node, "u9")
+    assert "sources stop" in refusal(node, "apply", shop.changed({"sources": {"clicks": {"kafka": {"topic": "x"}}}}))
+
+    assert "could not reach" not in node.command("sources", "stop", "clicks").stderr
+    assert node.command("status", check=False).returncode == 1
+    assert "stopped" in refusal(node, "push", "clicks", json.dumps({"user": "u1", "ts": millis()}))
+    send(shop.clicks)
+    send(shop.payments)
+    await_count(node, "paid", 1)
+    assert read(node, "clicked") == 2
+
+    file = move(shop, node, mirror)
+    assert "--allow-gap" in refusal(node, "sources", "resume", "clicks")
+    copy(shop.clicks.records(), mirror)
+    shop.clicks.delete()
+    assert resume(node, "clicks", "--dry-run") == {"mirror"} and state_of(node, "clicks")["state"] == "stopped"
+    assert resume(node, "clicks") == {"mirror"} and resume(node, "clicks") == set()
+
+    send(mirror)
+    await_count(node, "again", 4)
+    node.kill()
+    node.start().ready()
+    node.command("apply", file, "--rebuild", "clicked", *WAIT)
+    for view in ("clicked", "again"):
+        assert [read(node, view, user=user) for user in ("u1", "u9")] == [4, 2] and not is_partial(node, view)
+    node.command("status")
+
+
+def test_stopped_source_survives_a_crash_and_continues_in_its_topic(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    node.command("sources", "stop", "--all")
+    send(shop.clicks)
+    node.kill()
+    node.start().ready()
+    assert read(node, "clicked") == 1
+    erase(node, "u9")
+
+    assert resume(node, "--all") == {"same_log"}
+    await_count(node, "clicked", 2, "--max-staleness", "2s")
+    assert read(node, "clicked", user="u9") == 0 and not is_partial(node, "clicked")
+
+
+def test_source_continues_in_the_successor_of_its_topic(servers, kafka):
+    shop = TwoTopics(servers, kafka, DERIVED)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    node.command("sources", "stop", "clicks")
+    successor = Topic(kafka, 3, name="clicks_v2")
+    send(successor)
+    file = move(shop, node, successor)
+    assert "--complete" in refusal(node, "sources", "resume", "clicks")
+    assert resume(node, "clicks", "--complete") == {"successor"}
+
+    node.command("push", "clicks", json.dumps({"user": "u9", "ts": millis()}))
+    for view in ("clicked", "again"):
+        await_count(node, view, 2)
+        assert not is_partial(node, view)
+    node.command("apply", file, "--rebuild", "clicked", *WAIT)
+    assert [read(node, "clicked", user=user) for user in ("u1", "u9")] == [2, 3] and not is_partial(node, "clicked")
+
+
+def test_complete_is_refused_if_the_brokers_show_that_it_is_wrong(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    producer = Producer(shop.clicks.client | {"transactional.id": "open"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("clicks", json.dumps({"user": "u1", "ts": millis(-1)}), partition=0)
+    producer.flush()
+    assert "could not be read to its end" in node.command("sources", "stop", "clicks").stderr
+    successor = Topic(kafka, 2)
+    move(shop, node, successor)
+    assert "open transaction" in refusal(node, "sources", "resume", "clicks", "--complete")
+
+    producer.commit_transaction()
+    move(shop, node, shop.clicks)
+    resume(node, "clicks")
+    until("the transaction counts", lambda: read(node, "clicked") == 2)
+    node.command("sources", "stop", "clicks")
+    move(shop, node, successor)
+    assert resume(node, "clicks", "--complete") == {"successor"}
+
+    send(successor)
+    node.command("sources", "stop", "clicks")
+    move(shop, node, shop.clicks)
+    assert "has read `clicks` before" in refusal(node, "sources", "resume", "clicks", "--complete")
+
+
+def test_move_erases_no_event_that_was_counted_after_an_erasure(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    before = millis(-5)
+    erase(node, "u1")
+    send(shop.clicks, timestamp=before)
+    node.command("sources", "stop", "clicks")
+    resume(node, "clicks")
+    assert read(node, "clicked") == 1
+    node.command("apply", shop.file, "--rebuild", "clicked", *WAIT)
+    assert read(node, "clicked") == 1
+
+
+def test_topic_with_fewer_partitions_is_refused(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node()
+    node.command("sources", "stop", "clicks")
+    move(shop, node, Topic(kafka, 1))
+    assert "add partitions" in refusal(node, "sources", "resume", "clicks", "--allow-gap")
+    move(shop, node, shop.clicks)
+    assert resume(node, "clicks") == {"same_log"}
+
+
+def lose_by_retention(shop, node):
+    node.stop()
+    send(shop.clicks)
+    shop.clicks.delete_records(1)
+    node.start().ready()
+
+
+def lose_with_the_topic(shop, node):
+    shop.clicks.delete()
+    shop.clicks = Topic(shop.kafka, 2, name="clicks")
+
+
+@pytest.mark.parametrize(("lose", "basis"), [(lose_by_retention, "expired"), (lose_with_the_topic, "unmatched")])
+def test_one_command_resumes_a_halted_source(servers, kafka, lose, basis):
+    shop = TwoTopics(servers, kafka, SHORT, DERIVED)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    erase(node, "u9")
+    node.command("snapshot", "wait", *WAIT)
+    lose(shop, node)
+    send(shop.clicks, USERS[:4] * 2)
+    await_state(node, "clicks", "halted")
+    assert "sources resume" in halted(node) and "--allow-gap" in refusal(node, "sources", "resume", "clicks")
+
+    assert resume(node, "clicks", "--allow-gap") == {basis}
+    for view in ("clicked", "again"):
+        await_count(node, view, 3)
+        assert is_partial(node, view)
+    assert not is_partial(node, "paid") and len(state_of(node, "clicks")["gaps"]) == 1
+    until("the short window has passed the gap", lambda: not is_partial(node, "clicked", "recent"))
+
+    node.kill()
+    node.start().ready()
+    node.command("apply", shop.file, "--rebuild", "clicked", "--allow-gap", *WAIT)
+    assert [read(node, "clicked", user=user) for user in ("u1", "u9")] == [3, 0] and is_partial(node, "clicked")
+    assert halted(node) == ""
+    erase(node, "u2")
+
+
+def test_mirror_that_is_behind_repeats_nothing(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    mirror = shifted_topic(kafka, "clicks_v2")
+    send(shop.clicks)
+    copy(shop.clicks.records(), mirror)
+    send(shop.clicks)
+    await_count(node, "clicked", 2)
+    shop.clicks.delete()
+    node.command("sources", "stop", "clicks")
+    move(shop, node, mirror)
+    send(mirror)
+
+    assert "--allow-gap" in refusal(node, "sources", "resume", "clicks")
+    assert resume(node, "clicks", "--allow-gap") == {"unmatched"}
+    await_count(node, "clicked", 3, "--max-staleness", "2s")
+    assert is_partial(node, "clicked")
+
+
+def test_replicas_agree_after_a_gap(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    store = servers.slow_s3().url
+    cluster = Cluster(servers, *shop.flags(store), "--snapshot-interval", "1h", *HISTORY)
+    balanced(cluster)
+    send(shop.clicks)
+    cluster[0].command("snapshot", "wait", *WAIT)
+    # This node misses records that the others have, and can never read them.
+    cluster[0].freeze()
+    send(shop.clicks)
+    await_count(cluster[1], "clicked", 2)
+    lose_with_the_topic(shop, cluster[1])
+    cluster[0].resume()
+    cluster.complete()
+    await_state(cluster[1], "clicks", "halted")
+
+    assert resume(cluster[1], "clicks", "--allow-gap") == {"unmatched"}
+    send(shop.clicks, USERS * 10)
+    for node in cluster:
+        until("the new clicks count", lambda node=node: read(node, "clicked") in (11, 12))
+    cluster[0].command("snapshot", "wait", *WAIT)
+    counts = [[read(node, "clicked", user=user) for user in USERS] for node in cluster]
+    assert counts[0] == counts[1] == counts[2] and is_partial(cluster[0], "clicked")
+    cluster[1].kill()
+    cluster.taken_over()
+    assert [read(cluster[0], "clicked", user=user) for user in USERS] == counts[0]
+    featuregrid("snapshot", "verify", "--store", store)
+
+
+def test_python_stops_resumes_and_removes_a_source(servers, kafka, package):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    with package.Client(node.address) as grid:
+        assert [it["state"] for it in grid.stop_sources("clicks")] == ["stopped"]
+        assert grid.sources() == node.json("sources")
+        lose_with_the_topic(shop, node)
+        with pytest.raises(package.Refused, match="gap"):
+            grid.resume_sources(None)
+        [resumed] = grid.resume_sources(["clicks"], at={0: 0}, allow_gap=True)
+        assert resumed["gap_until"] and all(it["gap"] for it in resumed["partitions"])
+
+        grid.apply(shop.changed(without=("clicks", "clicked")), remove_sources=["clicks"])
+        assert grid.purge_source("clicks") == ["clicks"]

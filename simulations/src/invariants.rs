@@ -86,6 +86,8 @@ pub enum ObservedFact<'a> {
     },
     /// A node answered a client's read of a range at these offsets.
     Served { node: Incarnation, range: RangeId, v: &'a OffsetVector },
+    /// An entry has come into force. It has `limits` while the source is stopped.
+    Activated { limits: Option<&'a OffsetVector> },
     /// A node has made a step.
     Replicas { node: Incarnation, replicas: &'a [ReplicaFacts] },
     /// The state of a replica was inspected.

@@ -170,6 +170,10 @@ pub enum SimFaultKind {
     Cancel { node: u32 },
     /// The users with these numbers are erased at a node, as soon as no backfill runs.
     Erase { node: u32, users: Vec<u32> },
+    /// An operator stops the source at a node, and resumes it on a mirror of its topic.
+    Mirror { node: u32 },
+    /// The topic is lost. An operator stops the source at a node, and resumes it on a new topic.
+    LoseTopic { node: u32 },
     /// A node makes one attempt to raise the format level.
     Upgrade { node: u32 },
     /// The number of ranges is multiplied at a node, by a power of two.
@@ -244,6 +248,8 @@ impl SimFaultKind {
             Self::Erase { .. } => "erase",
             Self::Upgrade { .. } => "upgrade",
             Self::Split { .. } => "split",
+            Self::Mirror { .. } => "mirror",
+            Self::LoseTopic { .. } => "lose_topic",
             Self::Move { .. } => "move",
             Self::Join { .. } => "join",
             Self::AddPartition => "add_partition",

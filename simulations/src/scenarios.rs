@@ -3,7 +3,7 @@
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of docs/internals/protocols.md and per further mutation, in which the seed varies only irrelevant details.
 //! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
-//! protocol S, `backfill` protocol G, `split` protocol H, and `erasure` protocol X.
+//! protocol S, `backfill` protocol G, `split` protocol H, `sources` protocol M, and `erasure` protocol X.
 
 mod activation;
 mod backfill;
@@ -16,6 +16,7 @@ mod replicas;
 mod schemas;
 mod script;
 mod sinks;
+mod sources;
 mod split;
 mod values;
 
@@ -51,6 +52,7 @@ pub fn all() -> Vec<Scenario> {
         sinks::ALL,
         backfill::ALL,
         split::ALL,
+        sources::ALL,
         erasure::ALL,
     ]
     .concat()
@@ -67,12 +69,12 @@ pub fn random_of(seed: u64) -> Scenario {
     random::ALL[(seed % random::ALL.len() as u64) as usize]
 }
 
-/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks`, `backfill`, `split` and
-/// `erasure` are run by their names.
+/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks`, `backfill`, `split`,
+/// `sources` and `erasure` are run by their names.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     let all = all();
-    let named = [sinks::ALL, backfill::ALL, split::ALL, erasure::ALL].concat();
+    let named = [sinks::ALL, backfill::ALL, split::ALL, sources::ALL, erasure::ALL].concat();
     let scripted = &all[random::ALL.len()..all.len() - named.len()];
     if seed.is_multiple_of(2) || scripted.is_empty() {
         random_of(seed / 2)

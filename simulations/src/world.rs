@@ -3,7 +3,7 @@
 //!
 //! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, `sinks`, [`faults`].
 //! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`], `changes`,
-//!   `erasure`.
+//!   `erasure`, `source_moves`.
 //! - Observation: [`observer`], [`recording`], [`mod@reference`], [`inspection`], `supervision`, [`durable`],
 //!   [`traffic`].
 
@@ -24,6 +24,7 @@ pub mod traffic;
 mod activation;
 mod changes;
 mod erasure;
+mod source_moves;
 pub mod clients;
 pub mod inspection;
 pub mod producer;
@@ -193,6 +194,7 @@ struct SimWorld<'p, 't> {
     entries: BTreeMap<ControlIndex, ControlEntry>,
     /// The keys of all proposed erasures.
     erasure_keys: BTreeMap<KeyDigest, ErasureKey>,
+    source_move: Option<source_moves::SourceMove>,
     /// The format level according to the store.
     level: FormatLevel,
     /// The number of ranges according to the store.
@@ -261,6 +263,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             durable: DurabilityTracker::default(),
             entries: BTreeMap::new(),
             erasure_keys: BTreeMap::new(),
+            source_move: None,
             level: FormatLevel::ONE,
             ranges: cluster.ranges,
             text: 1,
@@ -497,13 +500,17 @@ impl<'p, 't> SimWorld<'p, 't> {
             (_, _, Some(_)) => self.durable.on_sent(&request),
             _ => {}
         }
-        // A backfill or an erasure needs new snapshots of all ranges, and a range writes one at a time.
+        // A backfill, an erasure or a move of the source needs new snapshots of all ranges, and a range writes one at a time.
         if schedule.failure.is_some()
-            && self
-                .plan
-                .faults
-                .iter()
-                .any(|it| matches!(it.kind, SimFaultKind::Backfill { .. } | SimFaultKind::Erase { .. }))
+            && self.plan.faults.iter().any(|it| {
+                matches!(
+                    it.kind,
+                    SimFaultKind::Backfill { .. }
+                        | SimFaultKind::Erase { .. }
+                        | SimFaultKind::Mirror { .. }
+                        | SimFaultKind::LoseTopic { .. }
+                )
+            })
         {
             self.last_timeout = self.last_timeout.max(schedule.answers);
         }
@@ -669,6 +676,7 @@ impl<'p, 't> SimWorld<'p, 't> {
     fn produce(&mut self) {
         let now = self.heap.now();
         if now >= self.quiet_until
+            && !self.log.is_lost()
             && let Some(partition) = self.producer.append(now, &mut self.log)
             && self.traffic.is_none()
             && let Some(record) = self.log.partitions().get(&partition).and_then(|log| log.history().last())

@@ -1,4 +1,5 @@
-//! A node never answers from older state than before, even after a restart of its process or of a shard.
+//! A node never answers from older state than before, even after a restart of its process or of a shard. The
+//! exception is state beyond the end of a stopped source, which nobody can read again before it is resumed.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,11 @@ use super::{ObservedFact, SimInvariant};
 use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug, Default)]
-pub(super) struct ReadsMonotonic(BTreeMap<(NodeId, RangeId), OffsetVector>);
+pub(super) struct ReadsMonotonic {
+    served: BTreeMap<(NodeId, RangeId), OffsetVector>,
+    /// Where the source has stopped.
+    limits: Option<OffsetVector>,
+}
 
 impl SimInvariant for ReadsMonotonic {
     fn name(&self) -> &'static str {
@@ -18,8 +23,15 @@ impl SimInvariant for ReadsMonotonic {
     }
 
     fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        if let ObservedFact::Activated { limits } = fact {
+            self.limits = limits.cloned();
+        }
+
         let ObservedFact::Served { node, range, v } = fact else { return Ok(()) };
-        let before = self.0.entry((node.node, *range)).or_default();
+        let before = self.served.entry((node.node, *range)).or_default();
+        if let Some(limits) = &self.limits {
+            before.0.iter_mut().for_each(|(partition, next)| *next = limits.get(*partition).min(*next));
+        }
         if !v.covers(before) {
             return Err(format!("{node} answered for {range} at {v:?}, and earlier at {before:?}"));
         }

@@ -10,7 +10,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, SourceId};
 use featuregrid_protocol::position::ActivationPoint;
 
-use super::SimWorld;
+use super::{SimWorld, source_moves};
 use crate::invariants::ObservedFact;
 
 impl SimWorld<'_, '_> {
@@ -37,6 +37,7 @@ impl SimWorld<'_, '_> {
                 self.ranges = *ranges;
                 self.observer.mark("splits");
             }
+            ControlChange::Sources { change, .. } => self.on_source_change(change),
             ControlChange::Erase { .. } => self.observer.mark("erasures"),
             ControlChange::EndBackfill { end: BackfillEnd::Switched, .. } => self.observer.mark("backfills_switched"),
             ControlChange::EndBackfill { end: BackfillEnd::Cancelled, .. } => self.observer.mark("backfills_cancelled"),
@@ -48,6 +49,8 @@ impl SimWorld<'_, '_> {
         }
         // A unit test checks that each text compiles after every other.
         if let Ok(plan) = self.plan_cache.plan(previous.as_deref(), entry, level, at) {
+            let limits = plan.sources[SourceId(0)].stop_offsets();
+            self.observer.observe(self.heap.now(), &ObservedFact::Activated { limits });
             self.reference.activate(at.offsets.clone(), plan, self.erased_by(&entry.change));
         }
     }
@@ -68,6 +71,9 @@ impl SimWorld<'_, '_> {
 
     /// The stored maximum event time must be that of the records before the activation offsets.
     fn check_maximum(&mut self, at: &ActivationPoint) -> Result<(), String> {
+        if self.reference.latest().is_some_and(|plan| source_moves::has_gap(plan)) {
+            return Ok(());
+        }
         let Some(stored) = at.max_event_time(SourceId(0)) else { return Ok(()) };
         let Some(expected) = self.reference.max_event_time(SourceId(0), &at.offsets) else { return Ok(()) };
         self.observer.mark("known_maxima");

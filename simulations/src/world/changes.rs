@@ -51,7 +51,11 @@ impl SimWorld<'_, '_> {
         let is_due = |change: &mut SimChange| !matches!(change, SimChange::Erase(_)) || served.backfill().is_none();
         let change = match self.machines[id.0 as usize].changes.pop_front_if(is_due) {
             Some(requested) => self.checked(requested, served),
-            None => self.end_of_backfill(id, served),
+            None if served.backfill().is_some() => self.end_of_backfill(id, served),
+            None => {
+                let change = self.next_source_change(id, served);
+                change.and_then(|change| Some(ControlChange::Sources { definitions: self.text_of(served)?, change }))
+            }
         };
         let machine = &mut self.machines[id.0 as usize];
         let now = machine.clock.monotonic(self.heap.now());

@@ -7,6 +7,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{FeatureReading, ValueStatus};
 
 use super::message::{SimRead, SimReadReply};
 use super::{EPOCH, MachineState, SimEvent, SimWorld};
@@ -101,7 +102,7 @@ impl SimWorld<'_, '_> {
     pub(super) fn compare(&mut self, answer: &SimReadReply) {
         let now = self.heap.now();
         let SimReadReply { read, node, v, reading } = answer;
-        let want = match self.reference.read(reading.index, v, &read.view, &read.key, read.as_of) {
+        let mut want = match self.reference.read(reading.index, v, &read.view, &read.key, read.as_of) {
             Ok(want) => want,
             Err(error) => {
                 let reason = format!("answered under {}, but {error}", reading.index);
@@ -110,6 +111,21 @@ impl SimWorld<'_, '_> {
             }
         };
         let plan = self.reference.plan(reading.index);
+        // After a gap, a flagged value may be anything. The lost records may also have moved the clock.
+        if plan.is_some_and(|plan| super::source_moves::has_gap(plan)) {
+            (want.evaluation_time, want.edge) = (reading.evaluation_time, reading.edge);
+            // Whether an entity is found depends on the longest window of its view.
+            let is_any_flagged = reading.readings.iter().any(|got| got.partial_coverage);
+            let may_differ = |got: &FeatureReading| match got.status {
+                ValueStatus::OutOfRange => true,
+                ValueStatus::NotFound => is_any_flagged,
+                _ => got.partial_coverage,
+            };
+            for (wanted, flagged) in want.readings.iter_mut().zip(&reading.readings).filter(|(_, got)| may_differ(got))
+            {
+                wanted.clone_from(flagged);
+            }
+        }
         let view = plan.and_then(|plan| plan.views.iter().find(|view| view.name == read.view));
         let features: Vec<&str> = view.iter().flat_map(|view| view.results()).collect();
         self.observer.note(now, node.node.0, "read", read.id, || format!("{} {:?} {v:?}", read.view, reading.readings));

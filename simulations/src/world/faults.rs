@@ -75,6 +75,8 @@ impl SimWorld<'_, '_> {
             SimFaultKind::Erase { node, users } => {
                 self.request_change(NodeId(*node), |_| SimChange::Erase(users.clone()))
             }
+            SimFaultKind::Mirror { node } => self.move_to_mirror(NodeId(*node)),
+            SimFaultKind::LoseTopic { node } => self.lose_topic(NodeId(*node)),
             SimFaultKind::Upgrade { node } => self.upgrade(NodeId(*node)),
             SimFaultKind::Move { range, to } => {
                 let ranges = RangeId::split_evenly(self.ranges);
@@ -209,7 +211,7 @@ impl SimWorld<'_, '_> {
     }
 
     /// The minimum durable offsets over all ranges.
-    fn least_durable(&self) -> OffsetVector {
+    pub(super) fn least_durable(&self) -> OffsetVector {
         let ranges = RangeId::split_evenly(self.ranges);
         let least = |partition| ranges.iter().map(|range| self.durable.v(*range).get(partition)).min().unwrap_or(0);
         OffsetVector(self.log.partitions().keys().map(|partition| (*partition, least(*partition))).collect())
@@ -283,6 +285,7 @@ impl SimWorld<'_, '_> {
                 .and_then(|plan| plan.backfill())
                 .map(|it| format!("backfill {} has not ended", it.index)),
         );
+        missing.extend(self.source_move.map(|it| format!("the source is not resumed: {it:?}")));
         let now = self.heap.now();
         for range in RangeId::split_evenly(self.ranges) {
             let owner: Option<Incarnation> = self.durable.manifest(range).and_then(|manifest| manifest.owner);

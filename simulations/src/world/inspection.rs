@@ -16,7 +16,7 @@ use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::message::{SimRead, SimReadReply};
-use super::{EPOCH, MachineState, SimEvent, SimWorld};
+use super::{EPOCH, MachineState, SimEvent, SimWorld, source_moves};
 use crate::environment::event_queue::SimMicros;
 use crate::invariants::ObservedFact;
 
@@ -95,10 +95,17 @@ impl SimWorld<'_, '_> {
         let v = position::offsets(&snapshot.head.positions);
         // The children of a split cannot tell which of their parent's rows were theirs.
         let has_counts = snapshot.head.range.bits == RangeId::bits_of(self.plan.cluster.ranges as usize);
-        let Ok((accounting, expected)) = self.reference.range(snapshot.head.index, &v, snapshot.head.range) else {
+        let Ok((mut accounting, mut expected)) = self.reference.range(snapshot.head.index, &v, snapshot.head.range)
+        else {
             return;
         };
         let plan = self.reference.plan(snapshot.head.index);
+        // After a gap, replicas can be compared only with each other.
+        if plan.is_some_and(|plan| source_moves::has_gap(plan)) {
+            accounting =
+                snapshot.head.positions.iter().map(|(id, position)| (*id, position.counters.clone())).collect();
+            expected.clear();
+        }
         let id =
             |name: &str| plan.and_then(|plan| plan.views.iter().find(|view| view.name == name)).map(|view| view.id);
         let rows: Vec<(String, u64, u64)> = expected
@@ -154,7 +161,12 @@ impl SimWorld<'_, '_> {
             Ok(snapshot) => Ok((snapshot.head.index, &snapshot.head.positions)),
             Err(why) => Err(why.as_str()),
         };
-        self.observer.observe(now, &ObservedFact::Restored { manifest, state });
+        // A manifest may get the index of a resume before the positions after its gap.
+        let mut expected = manifest.clone();
+        if let Some(plan) = self.reference.plan(manifest.index) {
+            plan.skip_lost_records(&mut expected.positions);
+        }
+        self.observer.observe(now, &ObservedFact::Restored { manifest: &expected, state });
         if let Ok(snapshot) = &restored {
             self.report_state(manifest.owner.unwrap_or_default(), snapshot);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId, TopicId};
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 
 #[derive(Clone, Debug)]
@@ -47,7 +48,7 @@ pub enum SimFetchResult<'a> {
         /// The partition's current first offset.
         earliest: Offset,
     },
-    /// No such partition.
+    /// No such partition, or the offset is one of a lost topic.
     Unknown,
 }
 
@@ -85,13 +86,44 @@ impl SimPartition {
 pub struct SimLog {
     topic: TopicId,
     partitions: BTreeMap<PartitionId, SimPartition>,
+    /// While the topic is lost, nothing can be fetched or appended.
+    is_lost: bool,
+    /// The offsets at which the topic began that has replaced a lost one.
+    replaced_at: OffsetVector,
 }
 
 impl SimLog {
     /// A topic with `partitions` empty partitions.
     #[must_use]
     pub fn new(topic: TopicId, partitions: u32) -> Self {
-        Self { topic, partitions: (0..partitions).map(|p| (PartitionId(p), SimPartition::default())).collect() }
+        let partitions = (0..partitions).map(|p| (PartitionId(p), SimPartition::default())).collect();
+        Self { topic, partitions, ..Self::default() }
+    }
+
+    pub fn lose(&mut self) {
+        self.is_lost = true;
+    }
+
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// Continues with an empty topic that begins at `firsts`.
+    pub fn replace(&mut self, firsts: OffsetVector) {
+        for (partition, log) in &mut self.partitions {
+            log.next = firsts.get(*partition);
+            log.earliest = log.next;
+            log.dropped = log.records.len();
+        }
+        self.is_lost = false;
+        self.replaced_at = firsts;
+    }
+
+    /// Whether a reader at `offsets` needs a topic that is lost.
+    #[must_use]
+    pub fn is_lost_for(&self, offsets: &OffsetVector) -> bool {
+        self.is_lost || !offsets.covers(&self.replaced_at)
     }
 
     #[must_use]
@@ -151,7 +183,8 @@ impl SimLog {
     /// Up to `max` records at or after `from`.
     #[must_use]
     pub fn fetch(&self, partition: PartitionId, from: Offset, max: usize) -> SimFetchResult<'_> {
-        let Some(log) = self.partitions.get(&partition) else { return SimFetchResult::Unknown };
+        let is_readable = !self.is_lost && from >= self.replaced_at.get(partition);
+        let Some(log) = self.partitions.get(&partition).filter(|_| is_readable) else { return SimFetchResult::Unknown };
         if from < log.earliest {
             return SimFetchResult::OutOfRange { earliest: log.earliest };
         }

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use featuregrid_actors::feed::{BarrierSlot, FeedAction, HaltReason, PartitionDecoder, PartitionFeed, ReplayId};
 use featuregrid_actors::replicas::{ReplicaCommand, RestoreId};
+use featuregrid_actors::shard::Shard;
 use featuregrid_actors::sinks::{HeldFrames, TriggerChunk};
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
-use featuregrid_protocol::position::ActivationPoint;
+use featuregrid_protocol::position::{ActivationPoint, RangePositions};
 use featuregrid_protocol::range::RangeSet;
 
 use super::{SimAction, SimGossip, SimNode, SimNodeContext, SimSchemas};
+use crate::world::source_moves::limit;
 
 pub(crate) struct SimReader {
     pub(crate) feed: PartitionFeed,
@@ -24,6 +26,15 @@ pub(crate) struct SimReader {
 }
 
 impl SimReader {
+    /// Begins anew after the source has been resumed, and returns the positions of the attached ranges.
+    fn restart(&mut self, context: &SimNodeContext<'_>, shard: &Shard, out: &mut Vec<FeedAction>) -> RangePositions {
+        let attached = self.feed.attached().flat_map(RangeSet::iter);
+        let positions = attached.filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
+        self.held = HeldFrames::default();
+        self.feed.restart(context.feed, &positions, 0, out);
+        positions
+    }
+
     fn read(
         &mut self,
         context: &mut SimNodeContext<'_>,
@@ -32,9 +43,13 @@ impl SimReader {
         out: &mut Vec<FeedAction>,
     ) {
         let now = context.feed;
+        let plan = Arc::clone(&self.feed.history.latest().plan);
         for command in self.commands.drain(..) {
             match command {
-                ReplicaCommand::Attach { positions, .. } => self.feed.attach(now, &positions, 0, out),
+                ReplicaCommand::Attach { mut positions, .. } => {
+                    positions.values_mut().for_each(|of_range| plan.skip_lost_records(of_range));
+                    self.feed.attach(now, &positions, 0, out);
+                }
                 ReplicaCommand::Detach(ranges) => {
                     self.held.detach(&ranges);
                     self.feed.detach(now, &ranges, out);
@@ -46,7 +61,7 @@ impl SimReader {
             .feed
             .decoder()
             .filter(|_| !is_paced)
-            .map_or(Ok(Vec::new()), |decoder| context.fetch(decoder, schemas, Offset::MAX))
+            .map_or(Ok(Vec::new()), |decoder| context.fetch(decoder, schemas, limit(&plan, decoder.partition())))
         {
             Ok(chunks) => chunks.into_iter().for_each(|chunk| self.feed.chunk(now, chunk, out)),
             Err(_) => context.actions.push(SimAction::Restart("retention_restarts")),
@@ -75,10 +90,11 @@ impl SimNode {
                 held: HeldFrames::default(),
                 replays: BTreeMap::new(),
             });
+            let end = log.end().min(limit(&history.latest().plan, partition));
             self.with_reader(context, partition, |reader, context, (schemas, gossip), out| {
                 reader.read(context, schemas, is_paced, out);
                 if is_tick {
-                    reader.feed.tick(context.feed, &gossip.readers(context, partition), log.end(), out);
+                    reader.feed.tick(context.feed, &gossip.readers(context, partition), end, out);
                 }
             });
         }
@@ -105,7 +121,14 @@ impl SimNode {
         }
         let mut actions = Vec::new();
         if !Arc::ptr_eq(history, &reader.feed.history) {
+            let known = reader.feed.history.latest().index;
             reader.feed.activate(context.feed, history, &mut actions);
+            if history.latest().plan.sources[partition.source()].resumed_at() > Some(known)
+                && let Some(shard) = &self.shard
+            {
+                let positions = reader.restart(context, shard, &mut actions);
+                self.sinks.iter_mut().for_each(|sinks| sinks.feed.attach(partition, &positions));
+            }
         }
         act(reader, context, (&self.schemas, &self.gossip), &mut actions);
         let mut apply = |frame: &Frame, ranges: &RangeSet| {

@@ -39,7 +39,7 @@ impl SimNode {
     fn answer(&mut self, context: &mut SimNodeContext<'_>, read: &SimRead) -> Option<()> {
         // The node may not know of a split yet.
         let range = self.shard.as_ref()?.range_of(KeyHash::of(&read.key))?;
-        let v = self.token(range).filter(|v| v.covers(&read.at_least))?;
+        let v = self.token(range).filter(|v| v.covers(&read.at_least) && !context.log.is_lost_for(v))?;
         let shard = self.shard.as_mut().filter(|_| self.controller.view().serves_reads(range))?;
         // "Now" is the clock of the node that answers.
         let (as_of, meant) = match read.as_of {

@@ -10,6 +10,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RangePosit
 use featuregrid_protocol::range::{RangeId, RangeSet, split_keys};
 
 use super::{SimAction, SimNode, SimNodeContext};
+use crate::world::source_moves::limit;
 
 type LoadedSnapshot = (RangeId, Option<Arc<Manifest>>, Vec<Arc<[u8]>>);
 
@@ -86,7 +87,13 @@ impl SimNode {
         let mut tasks = std::mem::take(&mut self.tasks);
         let restored = tasks.restores.extract_if(.., |(_, ranges, positions)| ranges.len() == positions.len());
         let mut events: Vec<_> = restored.map(|(id, _, positions)| ReplicaEvent::Restored { id, positions }).collect();
-        let done = tasks.catching_up.extract_if(.., |(_, range, v)| self.token(*range).is_some_and(|at| at.covers(v)));
+        let has_caught_up = |at: OffsetVector, visible: &OffsetVector| {
+            let limit = |partition| self.history.as_ref().map_or(0, |it| limit(&it.latest().plan, partition));
+            // As in the server, nothing waits for records that cannot be read.
+            context.log.is_lost() || visible.0.iter().all(|(id, next)| at.get(*id) >= limit(*id).min(*next))
+        };
+        let done =
+            tasks.catching_up.extract_if(.., |(_, range, v)| self.token(*range).is_some_and(|at| has_caught_up(at, v)));
         events.extend(done.map(|(id, range, _)| ReplicaEvent::CaughtUp { id, ranges: RangeSet::from_iter([range]) }));
         if self.readers.values().all(|reader| reader.commands.is_empty()) {
             events.extend(tasks.detaching.drain(..).map(ReplicaEvent::Detached));
@@ -97,8 +104,10 @@ impl SimNode {
 
     fn install_loaded(&mut self, context: &mut SimNodeContext<'_>) {
         let (Some(history), Some(shard)) = (&self.history, &mut self.shard) else { return };
-        // A restore that waits for its turn may be overtaken by the switch.
-        if context.cluster.switches_early && history.latest().plan.backfill().is_some() && !self.random.chance(40) {
+        // A restore that waits for its turn may be overtaken by a switch or a resume.
+        let plan = &history.latest().plan;
+        let is_stopped = plan.sources.iter().any(|source| source.stop_offsets().is_some());
+        if context.cluster.switches_early && (is_stopped || (plan.backfill().is_some() && !self.random.chance(40))) {
             return;
         }
         let is_known = |loaded: &mut LoadedSnapshot| loaded.1.iter().all(|it| it.index <= history.latest().index);

@@ -2,11 +2,12 @@
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
+use featuregrid_actors::replicas::ReplicaEvent;
 use featuregrid_actors::shard::{ScanProgress, Shard, SnapshotScope};
 use featuregrid_actors::snapshot::compaction::must_replace_parts;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use super::{SimNode, SimNodeContext};
 
@@ -38,6 +39,11 @@ impl SimNode {
             let result = encode(shard, range).map(commit);
             match result {
                 Some(Ok(())) => context.mark("commits"),
+                // As in the server, a replica that cannot reach its snapshot is restored from it.
+                Some(Err(CommitError::Behind { .. })) if context.log.is_lost() => {
+                    controller.on_replica(now, ReplicaEvent::ShardLost(RangeSet::from_iter([range])));
+                    controller.on_replica(now, ReplicaEvent::ShardBack(RangeSet::from_iter([range])));
+                }
                 Some(Err(CommitError::Behind { .. })) => context.mark("commits_behind"),
                 _ => {}
             }

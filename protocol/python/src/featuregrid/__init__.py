@@ -10,6 +10,7 @@ import pkgutil
 from ._batch import Token
 from ._erasure import EraseResult, Erasure, ErasureFindings, ErasurePlace, ErasureStatus
 from ._recent_records import RecentRecord
+from ._sources import ResumedSource, SourceState
 from ._usage import LastRead, Usage
 from ._values import Status
 from .aio import AsyncClient
@@ -86,8 +87,10 @@ __all__ = [
     "RateLimited",
     "RecentRecord",
     "Refused",
+    "ResumedSource",
     "Row",
     "Rows",
+    "SourceState",
     "Status",
     "TableLoad",
     "Token",

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-from . import _changes, _erasure
+from . import _changes, _erasure, _sources
 from ._batch import Batch
 from ._calls import ClusterCall, run_parallel
 from ._catalog import Catalog
@@ -20,6 +20,7 @@ from ._push_call import PushCall
 from ._push_many import PushManyOptions, push_many
 from ._recent_records import RecentRecord, recent_record
 from ._requests import PushRequest, ReadRequest
+from ._sources import ResumedSource, ResumeOptions, SourceNames, SourceState
 from ._usage import Usage, usage_of
 from ._waiting import CallContext, Steps
 from ._wire import (
@@ -54,6 +55,12 @@ class Backend(Protocol):
     def erase(self, keys: ErasureKeys, dry_run: bool, context: CallContext) -> Steps[EraseResult]: ...
     def erase_status(self, context: CallContext) -> Steps[ErasureStatus]: ...
     def verify_erasure(self, keys: ErasureKeys, context: CallContext) -> Steps[ErasureFindings]: ...
+    def fetch_sources(self, context: CallContext) -> Steps[list[SourceState]]: ...
+    def stop_sources(self, names: SourceNames, context: CallContext) -> Steps[list[SourceState]]: ...
+    def resume_sources(
+        self, names: SourceNames, options: ResumeOptions, context: CallContext
+    ) -> Steps[list[ResumedSource]]: ...
+    def purge_source(self, name: str, dry_run: bool, context: CallContext) -> Steps[list[str]]: ...
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]: ...
     def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]: ...
 
@@ -155,6 +162,20 @@ class ClusterBackend:
 
     def verify_erasure(self, keys: ErasureKeys, context: CallContext) -> Steps[ErasureFindings]:
         return _erasure.verify(self._nodes, keys, context)
+
+    def fetch_sources(self, context: CallContext) -> Steps[list[SourceState]]:
+        return _sources.states(self._nodes, context)
+
+    def stop_sources(self, names: SourceNames, context: CallContext) -> Steps[list[SourceState]]:
+        return _sources.stop(self._nodes, names, context)
+
+    def resume_sources(
+        self, names: SourceNames, options: ResumeOptions, context: CallContext
+    ) -> Steps[list[ResumedSource]]:
+        return _sources.resume(self._nodes, names, options, context)
+
+    def purge_source(self, name: str, dry_run: bool, context: CallContext) -> Steps[list[str]]:
+        return _sources.purge(self._nodes, name, dry_run, context)
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         report = _changes.start_import(self._nodes, arguments, show)

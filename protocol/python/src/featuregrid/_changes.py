@@ -51,6 +51,7 @@ class ApplyRequest:
     rebuild: Sequence[str] = ()
     refill: Sequence[str] = ()
     allow_gap: bool = False
+    remove_sources: Sequence[str] = ()
 
     def message(self, format_level: int, dry_run: bool) -> Message:
         # Below that level, a node may be one that ignores the fields for backfills, and would carry out a dry run.
@@ -73,6 +74,7 @@ class ApplyRequest:
             rebuild=[self.rebuild] if isinstance(self.rebuild, str) else self.rebuild,
             refill=[self.refill] if isinstance(self.refill, str) else self.refill,
             allow_gap=backfill and self.allow_gap,
+            remove_sources=[self.remove_sources] if isinstance(self.remove_sources, str) else self.remove_sources,
         )
 
     def _files(self) -> dict[str, Any]:

@@ -46,6 +46,7 @@ class ApplyOptions(TypedDict, total=False):
     from_now: bool
     rebuild: Sequence[str]
     refill: Sequence[str]
+    remove_sources: Sequence[str]
     allow_gap: bool
 
 

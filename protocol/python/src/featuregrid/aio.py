@@ -27,6 +27,7 @@ from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
 from ._requests import Event, PushRequest
+from ._sources import ResumedSource, ResumeOptions, SourceNames, SourceState
 from ._tables import Table
 from ._times import Duration, Time
 from ._usage import Usage
@@ -193,6 +194,24 @@ class AsyncClient(ClientBase):
     async def verify_erasure(self, keys: ErasureKeys, *, timeout: Duration = 3600) -> ErasureFindings:
         """See `Client.verify_erasure`."""
         return await run_async(partial(self._backend.verify_erasure, keys), self._seconds(timeout))
+
+    async def sources(self, *, timeout: Duration = 60) -> list[SourceState]:
+        """See `Client.sources`."""
+        return await run_async(self._backend.fetch_sources, self._seconds(timeout))
+
+    async def stop_sources(self, names: SourceNames, *, timeout: Duration = 600) -> list[SourceState]:
+        """See `Client.stop_sources`."""
+        return await run_async(partial(self._backend.stop_sources, names), self._seconds(timeout))
+
+    async def resume_sources(
+        self, names: SourceNames, *, timeout: Duration = 600, **options: Unpack[ResumeOptions]
+    ) -> list[ResumedSource]:
+        """See `Client.resume_sources`."""
+        return await run_async(partial(self._backend.resume_sources, names, options), self._seconds(timeout))
+
+    async def purge_source(self, name: str, *, dry_run: bool = False, timeout: Duration = 120) -> list[str]:
+        """See `Client.purge_source`."""
+        return await run_async(partial(self._backend.purge_source, name, dry_run), self._seconds(timeout))
 
     async def whoami(self) -> Identity:
         """See `Client.whoami`."""

@@ -26,6 +26,7 @@ from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
 from ._requests import Event, PushRequest
+from ._sources import ResumedSource, ResumeOptions, SourceNames, SourceState
 from ._tables import Table
 from ._times import Duration, Time
 from ._usage import Usage
@@ -175,6 +176,7 @@ class Client(ClientBase):
             from_now: Whether new features begin empty, without a backfill.
             rebuild: Views to compute again from past events.
             refill: Derived sources whose lookups are all computed again.
+            remove_sources: Sources of events that the definitions no longer have, and that are to be removed.
             allow_gap: Whether to continue although whole features become partial.
         """
         request = ApplyRequest(read(definitions, variables), **options)
@@ -297,6 +299,33 @@ class Client(ClientBase):
     def verify_erasure(self, keys: ErasureKeys, *, timeout: Duration = 3600) -> ErasureFindings:
         """Searches all objects and live nodes for `keys`. Nothing is left if both `found` and `problems` are empty."""
         return run_blocking(partial(self._backend.verify_erasure, keys), self._seconds(timeout))
+
+    def sources(self, *, timeout: Duration = 60) -> list[SourceState]:
+        """Returns the state, the topic and the offsets of each source of events, and of the removed sources."""
+        return run_blocking(self._backend.fetch_sources, self._seconds(timeout))
+
+    def stop_sources(self, names: SourceNames, *, timeout: Duration = 600) -> list[SourceState]:
+        """Stops reading some sources, or all for None. Warns if snapshots, history or sinks cannot reach their ends."""
+        return run_blocking(partial(self._backend.stop_sources, names), self._seconds(timeout))
+
+    def resume_sources(
+        self, names: SourceNames, *, timeout: Duration = 600, **options: Unpack[ResumeOptions]
+    ) -> list[ResumedSource]:
+        """Reads stopped or halted sources again, and returns where they continue. A gap raises `Refused`.
+
+        Args:
+            names: One source, several sources, or None for all.
+            timeout: Seconds.
+            at: Where to continue a topic that lacks the last record: "earliest", or offsets by partition.
+            allow_gap: Whether to continue although events are lost. Features then have `partial_coverage`.
+            complete: Whether such a topic has exactly the events that were not read yet.
+            dry_run: Whether only to find where the sources would continue.
+        """
+        return run_blocking(partial(self._backend.resume_sources, names, options), self._seconds(timeout))
+
+    def purge_source(self, name: str, *, dry_run: bool = False, timeout: Duration = 120) -> list[str]:
+        """Has the stored past of a removed source or table deleted, and returns the names of all affected sources."""
+        return run_blocking(partial(self._backend.purge_source, name, dry_run), self._seconds(timeout))
 
     def whoami(self) -> Identity:
         """Returns the identity and the roles that a node gives to the credential of this client."""

@@ -23,6 +23,7 @@ from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
 from ._requests import PushRequest, ReadRequest
 from ._schema import ResultType
+from ._sources import ResumedSource, ResumeOptions, SourceNames, SourceState
 from ._tables import InputTable
 from ._times import to_micros
 from ._usage import Usage
@@ -115,6 +116,20 @@ class _FakeBackend:
 
     def verify_erasure(self, keys: ErasureKeys, context: CallContext) -> Steps[ErasureFindings]:
         raise _needs_node("verify_erasure")
+
+    def fetch_sources(self, context: CallContext) -> Steps[list[SourceState]]:
+        raise _needs_node("sources")
+
+    def stop_sources(self, names: SourceNames, context: CallContext) -> Steps[list[SourceState]]:
+        raise _needs_node("stop_sources")
+
+    def resume_sources(
+        self, names: SourceNames, options: ResumeOptions, context: CallContext
+    ) -> Steps[list[ResumedSource]]:
+        raise _needs_node("resume_sources")
+
+    def purge_source(self, name: str, dry_run: bool, context: CallContext) -> Steps[list[str]]:
+        raise _needs_node("purge_source")
 
     def fetch_usage(self, view: str | None, context: CallContext) -> Steps[list[Usage]]:
         raise _needs_node("usage")

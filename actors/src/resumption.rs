@@ -92,6 +92,10 @@ pub enum ResumeRefusal {
     )]
     MirrorBehind,
     #[error(
+        "the topic begins with records that are no newer than the counted events, so it may be a mirror that is behind; wait for the mirror, or, if none of them was counted, add --at earliest"
+    )]
+    OlderEvents,
+    #[error(
         "snapshots or the event history end before offset {needed} of the old topic, so records are lost; use --allow-gap instead of --complete"
     )]
     ReaderBehind { needed: Offset },
@@ -208,13 +212,12 @@ pub fn decide_source(
     let decisions = partitions.iter().map(|(number, (read, found, choice))| {
         let is_complete = choice.is_complete || (is_mirror && read.has_read_nothing() && choice.at.is_none());
         let decision = decide(read, found, ResumeChoice { is_complete, ..*choice }).and_then(|decision| {
-            // The other partitions show that the topic is a copy, so it has more than the events that were not read.
-            let may_repeat = is_mirror && !read.has_read_nothing() && choice.at.is_none() && found.has_older_events();
+            // A mirror that lacks the last record looks like a successor, except for the times of its events.
+            let may_repeat = !read.has_read_nothing() && choice.at.is_none() && found.has_older_events();
             if decision.basis == ResumeBasis::Successor && may_repeat {
-                Err(ResumeRefusal::MirrorBehind)
-            } else {
-                Ok(decision)
+                return Err(ResumeRefusal::OlderEvents);
             }
+            Ok(decision)
         });
         decision.map(|decision| (*number, decision)).map_err(|refusal| (*number, refusal))
     });

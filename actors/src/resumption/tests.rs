@@ -160,12 +160,13 @@ proptest! {
 }
 
 #[test]
-fn partition_of_a_mirror_is_no_successor() {
+fn mirror_that_is_behind_is_no_successor() {
     let position = read(&[100], 100);
     let partition = |records: std::ops::Range<Offset>| {
         (position.clone(), search(&position, 500, &Vec::from_iter(records)), COMPLETE)
     };
     let with_second = |records| decide_source(&[(0, partition(0..100)), (1, partition(records))].into());
-    assert_eq!(with_second(0..99), Err((1, ResumeRefusal::MirrorBehind)));
+    assert_eq!(with_second(0..99), Err((1, ResumeRefusal::OlderEvents)));
+    assert_eq!(decide_source(&[(0, partition(0..99))].into()), Err((0, ResumeRefusal::OlderEvents)));
     assert_eq!(with_second(100..120).unwrap()[&1].basis, ResumeBasis::Successor);
 }

@@ -17,7 +17,9 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
-use super::{FieldPlan, FieldSlot, JoinKey, Plan, RecordPart, SourceList, SourcePast, SourcePlan, ViewPlan};
+use super::{
+    FieldPlan, FieldSlot, JoinKey, Plan, RecordPart, SourceList, SourcePast, SourcePlan, TopicBinding, ViewPlan,
+};
 use crate::erasure::{Erasure, ErasureKey, ErasureList, ErasureReach, ErasureRequest, ErasureSalt};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
@@ -48,8 +50,8 @@ pub struct RecordKeys {
 pub struct LogLineage {
     /// The entries that resumed the source, with the offsets at which it had stopped. Oldest first.
     pub resumptions: Vec<(ControlIndex, OffsetVector)>,
-    /// The removed sources that have read a topic of the same name, with the offsets of Kafka.
-    pub predecessors: Vec<SourceId>,
+    /// The removed sources that last read a topic of the same name, with their bindings to it.
+    pub predecessors: Vec<(SourceId, TopicBinding)>,
 }
 
 /// How far the timestamp of a record may be ahead of the clock. Kafka refuses later ones by default.
@@ -125,8 +127,10 @@ impl RecordKeys {
         }
 
         // The time is checked too, because the topic may have been created again.
-        let was_covered = |earlier: &SourceId| {
-            offset < erasure.at.get(partition.in_source(*earlier)) && time < erasure.request.time + PRODUCER_AHEAD_MAX
+        let was_covered = |(earlier, binding): &(SourceId, TopicBinding)| {
+            let earlier_offset = offset.saturating_add_signed(binding.of(partition).shift);
+            earlier_offset < erasure.at.get(partition.in_source(*earlier))
+                && time < erasure.request.time + PRODUCER_AHEAD_MAX
         };
         time < erasure.request.time || (!partition.is_import() && self.lineage.predecessors.iter().any(was_covered))
     }

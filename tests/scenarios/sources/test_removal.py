@@ -183,6 +183,11 @@ def test_hundred_sources_come_and_go(servers, kafka):
 def test_derived_source_returns_with_its_parent_and_without_an_erased_key(servers, kafka):
     shop = TwoTopics(servers, kafka, DERIVED)
     node = shop.node(*HISTORY)
+    # The offsets of the source no longer equal those of its topic.
+    node.command("sources", "stop", "clicks")
+    shop.clicks.delete()
+    shop.clicks = Topic(kafka, 2, name="clicks")
+    node.command("sources", "resume", "clicks", "--complete")
     send(shop.clicks, timestamp=millis(60))
     await_count(node, "again", 1)
     erase(node, "u1")

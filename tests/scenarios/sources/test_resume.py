@@ -157,7 +157,7 @@ def test_move_erases_no_event_that_was_counted_after_an_erasure(servers, kafka):
     erase(node, "u1")
     send(shop.clicks, timestamp=before)
     node.command("sources", "stop", "clicks")
-    resume(node, "clicks")
+    assert "erased keys" in node.command("sources", "resume", "clicks").stderr
     assert read(node, "clicked") == 1
     node.command("apply", shop.file, "--rebuild", "clicked", *WAIT)
     assert read(node, "clicked") == 1
@@ -226,6 +226,7 @@ def test_mirror_that_is_behind_repeats_nothing(servers, kafka):
     send(mirror)
 
     assert "--allow-gap" in refusal(node, "sources", "resume", "clicks")
+    assert "mirror that is behind" in refusal(node, "sources", "resume", "clicks", "--complete")
     assert resume(node, "clicks", "--allow-gap") == {"unmatched"}
     await_count(node, "clicked", 3, "--max-staleness", "2s")
     assert is_partial(node, "clicked")

@@ -34,6 +34,11 @@ impl ChangePlanner {
                 planned.warnings.push(format!(
                     "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed one; to keep those events, import them again, for example from history/source={folder}"
                 ));
+                if !planned.served.erasures.is_empty() && earlier.bound_topic() != source.topic {
+                    planned.warnings.push(format!(
+                        "earlier erasures apply to the new topic of `{name}` by its timestamps, and miss records that are dated after them; check with `featuregrid erase verify`"
+                    ));
+                }
             }
 
             let plan = Arc::new(planned.target.clone());

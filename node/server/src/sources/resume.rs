@@ -13,13 +13,16 @@ use featuregrid_kafka::{KafkaCluster, check_topics};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::source_change::{Resumption, SourceChange};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use tonic::Code;
 
 use super::SourceCommands;
 use super::search::TopicSearch;
 use crate::ingest::topics::{KnownTopics, id_in_force};
 use crate::services::{DEFAULT_ACTIVATION, NodeServices};
+
+/// New records may still be dated before an erasure that is younger than this.
+const RECENT_ERASURE: Span = Span::seconds(86_400);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ResumeOptions {
@@ -70,7 +73,7 @@ impl SourceCommands {
             self.require_consent(&decided, options)?;
         }
 
-        let warnings = self.stop(&sources).await?;
+        let mut warnings = self.stop(&sources).await?;
         let deadline = Instant::now() + DEFAULT_ACTIVATION.remaining();
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         // An attempt is aborted if a snapshot has advanced meanwhile, so each one finds the place anew.
@@ -84,6 +87,15 @@ impl SourceCommands {
                 Err(error) => return Err(error),
             }
         };
+        if let Some(erasure) = self.plan.erasures.all().last()
+            && clock::wall() < erasure.request.time + RECENT_ERASURE
+        {
+            let time = erasure.request.time;
+            warnings.push(format!(
+                "unread records of erased keys are left out if they are dated before their erasure, the last at {time}"
+            ));
+        }
+
         // The loaders of derived sources pass a gap when the history has recorded it.
         self.services.history_flush.store(true, Ordering::Relaxed);
         Ok((decided, warnings))

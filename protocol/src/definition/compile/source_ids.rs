@@ -101,8 +101,9 @@ pub(super) fn name_stored_objects(new: &mut SourcePlan, previous: &Plan, index: 
     let has_read = |earlier: &SourcePlan| !earlier.has_segments() && earlier.has_read(&topic);
     if !new.has_segments() && previous.sources.iter().any(has_read) {
         new.stream_mut().topic_record = Some(format!("{topic}@{}", index.0));
-        let with_same_offsets = previous.sources.with_ids().filter(|(_, it)| has_read(it) && it.resumed_at().is_none());
-        new.past.keys.lineage.predecessors = with_same_offsets.map(|(id, _)| id).collect();
+        let last_readers = previous.sources.with_ids().filter(|(_, it)| has_read(it) && it.bound_topic() == topic);
+        let with_bindings = last_readers.map(|(id, it)| (id, it.stream().binding.clone().unwrap_or_default()));
+        new.past.keys.lineage.predecessors = with_bindings.collect();
     }
 }
 

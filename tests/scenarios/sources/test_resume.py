@@ -147,7 +147,7 @@ def test_complete_is_refused_if_the_brokers_show_that_it_is_wrong(servers, kafka
     send(successor)
     node.command("sources", "stop", "clicks")
     move(shop, node, shop.clicks)
-    assert "has read `clicks` before" in refusal(node, "sources", "resume", "clicks", "--complete")
+    assert "has read `clicks` before" in refusal(node, "sources", "resume", "clicks", "--complete", "--at=earliest")
 
 
 def test_move_erases_no_event_that_was_counted_after_an_erasure(servers, kafka):

@@ -107,7 +107,8 @@ pub async fn run_stage(
             let folder = WorkFolder::open(None)?;
             let meter = UsageMeter::start();
             let log = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
-            let settings = node_settings(format.definitions(), log, Arc::new(DataDir::open(folder.path())?));
+            let definitions = format.definitions().replace("topic: payments", &format!("topic: {topic}"));
+            let settings = node_settings(definitions, log, Arc::new(DataDir::open(folder.path())?));
             let node = Node::start(NodeSettings { shards: shards.map(usize::from), ..settings }).await?;
             catch_up(&node).await?;
             let events = status(&node).await.totals.records;

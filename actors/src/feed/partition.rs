@@ -326,7 +326,7 @@ impl PartitionFeed {
         });
     }
 
-    /// Begins anew with these ranges, after the partition has been resumed. What was read or requested before may be
+    /// Starts anew with these ranges, after the partition has been resumed. What was read or requested before may be
     /// from another topic. The ranges get new generations, so that frames in flight are refused (trace M3).
     pub fn restart(&mut self, now: Timestamp, ranges: &RangePositions, start: Offset, actions: &mut Vec<FeedAction>) {
         if enabled(Mutation::M3FeedContinues) {

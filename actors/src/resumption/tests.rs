@@ -111,8 +111,8 @@ fn complete_topic_needs_all_readers_at_the_end() {
 #[test]
 fn retention_is_a_gap_only_for_the_snapshots() {
     let found = |earliest| FoundPartition { earliest, end: 200, is_same_log: true, ..FoundPartition::default() };
-    let decided = [90, 98, 150].map(|earliest| in_same_log(&read(&[95, 100], 10), &found(earliest)));
-    let outcomes = decided.map(|decision| (decision.basis, decision.kafka_offset));
+    let decisions = [90, 98, 150].map(|earliest| in_same_log(&read(&[95, 100], 10), &found(earliest)));
+    let outcomes = decisions.map(|decision| (decision.basis, decision.kafka_offset));
     assert_eq!(outcomes, [(ResumeBasis::SameLog, 100), (ResumeBasis::Expired, 100), (ResumeBasis::Expired, 150)]);
 }
 

@@ -159,7 +159,8 @@ impl PastCheck<'_> {
 
     /// Checks the lookups that a fill has stored for the past events of a derived source.
     async fn fill(&mut self, source: &SourcePlan) -> Result<(), StoreTimeoutError> {
-        let (name, past) = (source.stored_name(), &source.past);
+        let name = source.stored_name();
+        let past = &source.past;
         let store = &**self.store;
         // A pending source is not part of the served definitions.
         if past.is_pending {

@@ -230,7 +230,8 @@ fn show_resumed(sources: &[v1::ResumedSource], dry_run: bool, output: OutputForm
     table(&["source", "topic", "partition", "continues at", "found", "gap"], &rows);
     for (source, micros) in sources.iter().filter_map(|source| Some((source, source.gap_micros?))) {
         let lacks = if dry_run { "would lack" } else { "lacks" };
-        let (name, time) = (&source.name, Timestamp(micros));
+        let name = &source.name;
+        let time = Timestamp(micros);
         say!("`{name}` {lacks} events up to {time}; windows that reach them have partial_coverage");
     }
     if dry_run {

@@ -30,7 +30,8 @@ impl ChangePlanner {
         let added = planned.target.sources.with_ids().skip(planned.served.sources.len());
         for (id, source) in added.filter(|(_, source)| !source.has_segments() && !source.has_ended()) {
             if let Some(earlier) = planned.served.sources.iter().rfind(|it| it.name == source.name && !it.is_purged()) {
-                let (name, folder) = (&source.name, earlier.stored_name());
+                let name = &source.name;
+                let folder = earlier.stored_name();
                 planned.warnings.push(format!(
                     "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed one; to keep those events, import them again, for example from history/source={folder}"
                 ));

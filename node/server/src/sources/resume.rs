@@ -66,23 +66,23 @@ impl SourceCommands {
         // A refusal must leave a halted source as it is, because its other partitions may still be read.
         let is_any_running = sources.iter().any(|source| self.plan.sources[*source].stop_offsets().is_none());
         if is_any_running || options.is_dry_run {
-            let decided = self.decide(&sources, options).await?;
+            let continued = self.decide(&sources, options).await?;
             if options.is_dry_run {
-                return Ok((decided, Vec::new()));
+                return Ok((continued, Vec::new()));
             }
-            self.require_consent(&decided, options)?;
+            self.require_consent(&continued, options)?;
         }
 
         let mut warnings = self.stop(&sources).await?;
         let deadline = Instant::now() + DEFAULT_ACTIVATION.remaining();
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         // An attempt is aborted if a snapshot has advanced meanwhile, so each one finds the place anew.
-        let decided = loop {
-            let decided = self.decide(&sources, options).await?;
-            self.require_consent(&decided, options)?;
-            let resumptions = decided.iter().map(|resumed| (resumed.source, resumed.entry(&self.plan)));
+        let continued = loop {
+            let continued = self.decide(&sources, options).await?;
+            self.require_consent(&continued, options)?;
+            let resumptions = continued.iter().map(|resumed| (resumed.source, resumed.entry(&self.plan)));
             match self.activate(SourceChange::Resume(resumptions.collect())).await {
-                Ok(()) => break decided,
+                Ok(()) => break continued,
                 Err(error) if error.code() == Code::DeadlineExceeded && backoff.pause_before(deadline).await => {}
                 Err(error) => return Err(error),
             }
@@ -98,7 +98,7 @@ impl SourceCommands {
 
         // The loaders of derived sources pass a gap when the history has recorded it.
         self.services.history_flush.store(true, Ordering::Relaxed);
-        Ok((decided, warnings))
+        Ok((continued, warnings))
     }
 
     async fn decide(
@@ -117,10 +117,10 @@ impl SourceCommands {
         };
         let (empty, others): (Vec<SourceId>, Vec<SourceId>) = sources.iter().copied().partition(is_empty);
 
-        let mut decided: Vec<ResumedSource> = Vec::new();
+        let mut continued: Vec<ResumedSource> = Vec::new();
         for &source in others.iter().chain(&empty) {
             // A source without records gives no evidence, so its topic counts as a mirror if that of another one is.
-            let is_mirrored = empty.contains(&source) && decided.iter().any(ResumedSource::is_in_mirror);
+            let is_mirrored = empty.contains(&source) && continued.iter().any(ResumedSource::is_in_mirror);
             let search = SourceSearch {
                 services: Arc::clone(&self.services),
                 plan: Arc::clone(&self.plan),
@@ -135,14 +135,14 @@ impl SourceCommands {
             let searched = background::run_cancellable(move |is_cancelled| search.run(is_cancelled)).await;
             let name = &self.plan.sources[source].name;
             let searched = searched.map_err(ClassifiedError::internal).flatten();
-            decided.push(searched.map_err(|error| error.context(format!("source `{name}`")))?);
+            continued.push(searched.map_err(|error| error.context(format!("source `{name}`")))?);
         }
-        Ok(decided)
+        Ok(continued)
     }
 
     /// Refuses a gap that the operator has not allowed.
-    fn require_consent(&self, decided: &[ResumedSource], options: &ResumeOptions) -> Result<(), ClassifiedError> {
-        let Some(resumed) = decided.iter().find(|resumed| resumed.newest_lost.is_some()) else { return Ok(()) };
+    fn require_consent(&self, continued: &[ResumedSource], options: &ResumeOptions) -> Result<(), ClassifiedError> {
+        let Some(resumed) = continued.iter().find(|resumed| resumed.newest_lost.is_some()) else { return Ok(()) };
         let first_gap = resumed.partitions.iter().find(|(_, decision)| decision.basis.has_gap());
         let Some((number, decision)) = first_gap.filter(|_| !options.allow_gap) else { return Ok(()) };
 
@@ -250,7 +250,8 @@ impl SourceSearch {
             return Ok(());
         }
         for (partition, read) in &self.partitions {
-            let (number, stopped_at) = (partition.number(), read.binding.kafka_offset(read.limit));
+            let number = partition.number();
+            let stopped_at = read.binding.kafka_offset(read.limit);
             if old.uncommitted_end(*partition)? > stopped_at {
                 return Err(ClassifiedError::refused(format!(
                     "partition {number} of the old topic `{old_name}` has unread records or an open transaction from offset {stopped_at} on; resume the source on that topic and stop it again, or use --allow-gap instead of --complete"

@@ -26,7 +26,7 @@ pub(crate) struct SimReader {
 }
 
 impl SimReader {
-    /// Begins anew after the source has been resumed, and returns the positions of the attached ranges.
+    /// Starts anew after the source has been resumed, and returns the positions of the attached ranges.
     fn restart(&mut self, context: &SimNodeContext<'_>, shard: &Shard, out: &mut Vec<FeedAction>) -> RangePositions {
         let attached = self.feed.attached().flat_map(RangeSet::iter);
         let positions = attached.filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();

@@ -22,7 +22,7 @@ impl IngestWorker {
         }
     }
 
-    /// Begins the partitions of resumed sources anew, from the positions that the shards have after their switch.
+    /// Starts the partitions of resumed sources anew, from the positions that the shards have after their switch.
     pub(super) fn restart_sources_resumed_after(&mut self, known: ControlIndex) {
         let sources = &self.plans.latest().plan.sources;
         let mut resumed = Vec::from_iter(self.feeds.keys().copied());

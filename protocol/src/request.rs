@@ -413,7 +413,7 @@ impl TypedRequestValue {
             }
             (FieldKind::Timestamp, RawRequestValue::Timestamp(at)) => Self::Timestamp(*at),
             (FieldKind::Timestamp, RawRequestValue::Text(text)) => {
-                // A text may be a join key, and a short one is no time.
+                // The text may come from a join key, so a short string of digits is not read as epoch milliseconds.
                 let of_digits = || epoch_millis(text).filter(|_| text.len() >= MILLIS_DIGITS || text.starts_with('-'));
                 Self::Timestamp(Timestamp::parse(text).ok().or_else(of_digits)?)
             }

@@ -1,5 +1,5 @@
 //! A node never answers from older state than before, even after a restart of its process or of a shard. The
-//! exception is state beyond the end of a stopped source, which nobody can read again before it is resumed.
+//! exception is state beyond the end of a stopped source, which a node can rebuild only after the source is resumed.
 
 use std::collections::BTreeMap;
 

@@ -51,8 +51,6 @@ pub struct TopicState {
     pub ends: TopicOffsets,
     /// For a compacted topic, `delete.retention.ms`.
     pub tombstone_retention: Option<Span>,
-    /// `min.compaction.lag.ms`.
-    pub compaction_lag: Span,
     /// Whether `cleanup.policy` has `delete`.
     pub has_retention: bool,
 }

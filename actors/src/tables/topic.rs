@@ -15,17 +15,15 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
-use super::offset_gaps::{GapCause, LoaderAbsence};
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
 use super::version_clock::{self, RecentVersions, USUAL_TRANSIT, VersionClock};
 use super::writer::SegmentWriter;
-use super::{LoadMode, TableLoader, table_of, topic_changes};
+use super::{LoadMode, TableLoader, offset_gaps, table_of, topic_changes};
 use crate::decode::{RawRecord, RecordHeaders};
 
 /// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
@@ -43,16 +41,6 @@ pub(super) struct TopicCursor {
     pub(super) last: TopicFingerprints,
     /// When the loader was last at the end of the topic.
     pub(super) at_end: Timestamp,
-}
-
-impl TopicCursor {
-    /// Whether the topic is known to have no transactions, because no partition ends with a marker.
-    fn lacks_transactions(&self) -> bool {
-        let ends_with_marker = |(partition, last): (&u32, &RecordFingerprint)| {
-            self.next.get(partition).is_some_and(|next| last.offset + 1 < *next)
-        };
-        !self.last.is_empty() && !self.last.iter().any(ends_with_marker)
-    }
 }
 
 impl TableLoader {
@@ -160,7 +148,7 @@ impl TableLoader {
     fn follow(
         &mut self,
         ports: &impl LoaderPorts,
-        TopicState { id, ends, tombstone_retention, compaction_lag, .. }: &TopicState,
+        TopicState { id, ends, tombstone_retention, .. }: &TopicState,
         from: &TopicCursor,
         now: Timestamp,
     ) -> Result<(), LoadError> {
@@ -172,13 +160,7 @@ impl TableLoader {
         let mut decoder = None;
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
-        let known = &self.head.cursor.ledger.topic;
-        let absence = LoaderAbsence {
-            period: TimeRange { oldest: at_end, newest: now },
-            lacks_transactions: from.lacks_transactions(),
-            is_compacted: tombstone_retention.is_some() || known.is_compacted,
-            compaction_lag: known.compaction_lag,
-        };
+        let absence = TimeRange { oldest: at_end, newest: now };
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -191,13 +173,10 @@ impl TableLoader {
         let mut expected_offsets = next.clone();
         let mut copy_record = |partition: u32, record: &RawRecord<'_>| {
             let expected = expected_offsets.insert(partition, record.offset + 1).unwrap_or(0);
-            if let Some(cause) = absence.cause_of_gap(record.offset.saturating_sub(expected)) {
-                if cause == GapCause::Compaction {
-                    writer.note_missed_changes()?;
-                }
+            if offset_gaps::may_hide_change(record.offset.saturating_sub(expected), absence) {
+                writer.note_missed_changes()?;
                 if has_topic_ledger {
-                    let ledger = &mut writer.cursor.ledger.topic;
-                    topic_changes::note_gap(ledger, &plan.sources[source], cause, absence.period);
+                    topic_changes::note_gap(&mut writer.cursor.ledger.topic, &plan.sources[source], absence);
                 }
             }
 
@@ -242,7 +221,6 @@ impl TableLoader {
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         if has_topic_ledger {
             writer.cursor.ledger.topic.is_compacted = tombstone_retention.is_some();
-            writer.cursor.ledger.topic.compaction_lag = *compaction_lag;
         }
         let mut report = LoadReport { time: now, ..writer.count_followed()? };
         report.loaded = report.changed + report.deleted;

@@ -5,7 +5,6 @@ use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::table_log::{AwaitedSnapshot, KeyChanges, SourcePosition, TopicLedger};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
-use super::offset_gaps::GapCause;
 use super::ports::{TopicOffsets, TopicState};
 
 /// A snapshot counts as ended if it has brought no missing row for this long.
@@ -38,9 +37,7 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
         ledger.key_changes = KeyChanges::default();
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }
-    let is_known = ledger.id.replace(topic.id) == Some(topic.id);
-    ledger.compaction_lag =
-        if is_known { ledger.compaction_lag.min(topic.compaction_lag) } else { topic.compaction_lag };
+    ledger.id = Some(topic.id);
     ledger.is_compacted |= topic.tombstone_retention.is_some();
 
     let has_read_records = ledger.read.values().any(|next| *next > 0);
@@ -50,14 +47,9 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
 }
 
 /// Notes a gap in the offsets that were written during the loader's `absence`.
-pub(super) fn note_gap(ledger: &mut TopicLedger, source: &SourcePlan, cause: GapCause, absence: TimeRange) {
-    match cause {
-        GapCause::AssumedTransaction => ledger.assumed_complete.add(absence),
-        GapCause::Compaction => {
-            ledger.unfollowed.add(absence);
-            ledger.key_changes.may_be_lost |= source.has_implied_deletes();
-        }
-    }
+pub(super) fn note_gap(ledger: &mut TopicLedger, source: &SourcePlan, absence: TimeRange) {
+    ledger.unfollowed.add(absence);
+    ledger.key_changes.may_be_lost |= source.has_implied_deletes();
 }
 
 pub(super) fn orphan_rule(ledger: &TopicLedger, topic: &TopicState) -> OrphanRule {
@@ -134,18 +126,6 @@ mod tests {
         assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Load);
         ledger.key_changes.note(&single.ends);
         assert_eq!(orphan_rule(&ledger, &single), OrphanRule::Skip);
-    }
-
-    #[test]
-    fn compaction_lag_that_was_raised_during_an_absence_does_not_count_yet() {
-        let with_lag = |seconds| TopicState { compaction_lag: Span::seconds(seconds), ..topic(1, &[3]) };
-        for (before, after) in [(10, 60), (60, 10), (10, 10)] {
-            let mut ledger = TopicLedger::default();
-            for seconds in [before, after] {
-                note_topic(&mut ledger, &SourcePosition::Unknown, &with_lag(seconds));
-            }
-            assert_eq!(ledger.compaction_lag, Span::seconds(10));
-        }
     }
 
     #[test]

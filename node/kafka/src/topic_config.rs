@@ -52,8 +52,6 @@ pub fn batch_limit(cluster: &KafkaCluster, topic: &str) -> Option<usize> {
 pub struct TopicCleanup {
     /// `delete.retention.ms`, if the topic is compacted.
     pub tombstone_retention: Option<Span>,
-    /// `min.compaction.lag.ms`: how long compaction spares a record.
-    pub compaction_lag: Span,
     /// Whether the cleanup policy includes `delete`, which removes old records.
     pub has_retention: bool,
 }
@@ -89,13 +87,9 @@ impl TopicCleanup {
     fn of(settings: &TopicConfig) -> Self {
         // An unknown policy is assumed to both compact and delete. Kafka retains tombstones for one day by default.
         let policy_includes = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
-        let duration = |name: &str, default_millis: i64| {
-            let millis = settings.get(name).and_then(|text| text.parse().ok()).unwrap_or(default_millis);
-            Span(millis.saturating_mul(1000))
-        };
+        let millis: i64 = settings.get("delete.retention.ms").and_then(|text| text.parse().ok()).unwrap_or(86_400_000);
         Self {
-            tombstone_retention: policy_includes("compact").then_some(duration("delete.retention.ms", 86_400_000)),
-            compaction_lag: duration("min.compaction.lag.ms", 0),
+            tombstone_retention: policy_includes("compact").then_some(Span(millis.saturating_mul(1000))),
             has_retention: policy_includes("delete"),
         }
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RejectedKeys;
 use crate::ids::{Offset, TopicId};
-use crate::time::{Span, TimePeriods, Timestamp};
+use crate::time::{TimePeriods, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicLedger {
@@ -23,8 +23,6 @@ pub struct TopicLedger {
     pub has_grown: bool,
     /// Whether the topic is compacted, or was when it was last followed.
     pub is_compacted: bool,
-    /// The lowest `min.compaction.lag.ms` that was seen since the topic was last followed.
-    pub compaction_lag: Span,
     pub key_changes: KeyChanges,
     /// The absent rows for which the last comparison found only a record that had been read before.
     pub orphans: OrphanedRecords,
@@ -33,8 +31,6 @@ pub struct TopicLedger {
     pub versions_from: Option<Timestamp>,
     /// Covers the times in which the table was removed from the definitions, or its loader missed changes.
     pub unfollowed: TimePeriods,
-    /// Covers the loader's absences in which only the topic's settings have ruled out that compaction removed changes.
-    pub assumed_complete: TimePeriods,
     /// Set if retention has deleted records before they were read. See [`crate::plan::LostRows::newest`].
     pub newest_lost: Option<Timestamp>,
     pub rejected_keys: RejectedKeys,
@@ -66,7 +62,7 @@ impl KeyChanges {
             )
         } else if self.may_be_lost {
             Some(
-                "compaction has removed records while the loader was away; if one of them changed the key of a row, that row still counts under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
+                "compaction may have removed records while the loader was away; if one of them changed the key of a row, that row still counts under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
             )
         } else if self.have_occurred && is_compacted {
             Some(

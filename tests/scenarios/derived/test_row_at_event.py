@@ -306,22 +306,18 @@ def test_payment_from_a_short_outage_in_which_the_topic_was_compacted_is_flagged
 @pytest.mark.parametrize(
     "config", [{}, {"cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"}], ids=["uncompacted", "lag"]
 )
-def test_transactions_in_an_outage_need_no_flag_if_nothing_can_have_been_compacted(shop, config):
+def test_gaps_from_an_outage_are_flagged_whatever_the_settings_are_afterwards(shop, config):
     shop.prices = Topic(shop.kafka, config=config)
     pay_in_an_outage(shop, True, lambda: True)
-    assert shop.repaired() == shop.refilled() == (2, [])
     # Kafka does not show whether the settings were different in between.
-    first, _ = shop.warnings("prices").split(", and took the gaps in the offsets for transaction markers")
+    assert shop.repaired() == shop.refilled() == (2, ["inexact_input"])
+    assert "may have missed changes" in shop.warnings("prices")
 
-    shop.node.stop()
-    stopped = now()
-    for value in (4, 5):
-        publish(shop.prices, price("tea", value), True)
-    until("the second outage is over", lambda: now() > stopped + 6000)
-    shop.node.start().ready()
-    shop.sync("prices")
-    # The two periods may have become one.
-    assert first.split(" to ")[0] in shop.warnings("prices") and first + "," not in shop.warnings("prices")
+
+def test_outage_without_a_gap_needs_no_flag(shop):
+    shop.prices = Topic(shop.kafka, config={"cleanup.policy": "compact"})
+    pay_in_an_outage(shop, False, lambda: True)
+    assert shop.repaired() == shop.refilled() == (2, [])
 
 
 @pytest.mark.parametrize("table", ["prices", "orders"])

@@ -311,25 +311,11 @@ fn warnings(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Vec<Stri
     let has_just_rejected = ledger.report.is_some_and(|report| report.rejected > 0);
     let rejected = ledger.topic.rejected_keys.warning().filter(|_| !has_just_rejected);
     let of_topic = ledger.topic.warnings(&source.name).into_iter().chain(version_warnings(plan, source, &ledger.topic));
-    let assumed = assumption_warning(&ledger.topic);
-    of_ledger.chain(of_topic).chain(assumed).chain(rejected).chain(lost).chain(late).collect()
+    of_ledger.chain(of_topic).chain(rejected).chain(lost).chain(late).collect()
 }
 
 fn is_recent(time: Timestamp) -> bool {
     clock::wall() - time < DOUBT_SHOWN
-}
-
-/// Names the recent absences of the loader for which only an operator can know that no change was lost.
-fn assumption_warning(ledger: &TopicLedger) -> Option<String> {
-    let is_flagged = |period: TimeRange| {
-        ledger.unfollowed.iter().any(|flagged| flagged.contains(period.oldest) && flagged.contains(period.newest))
-    };
-    let periods = ledger.assumed_complete.iter().filter(|period| is_recent(period.newest) && !is_flagged(*period));
-    let periods: Vec<String> = periods.map(|period| format!("from {} to {}", period.oldest, period.newest)).collect();
-    (!periods.is_empty()).then(|| format!(
-        "the loader was away {}, and took the gaps in the offsets for transaction markers; that is right unless compaction was turned on or `min.compaction.lag.ms` was lowered in between; in that case, lookups of that time may have outdated rows and cannot be corrected, so leave them out of training sets",
-        periods.join(" and ")
-    ))
 }
 
 /// Recent doubts about the times of versions, which matter only to lookups.
@@ -346,13 +332,8 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
         ));
     }
     if let Some(TimeRange { oldest, newest }) = ledger.unfollowed.last().filter(|period| is_recent(period.newest)) {
-        let advice = if ledger.is_compacted {
-            "; to avoid that, set the topic's `min.compaction.lag.ms` above the longest outage, and `delete.retention.ms` above twice that"
-        } else {
-            "; if aborted transactions are the cause, set the topic's `min.compaction.lag.ms` above the longest outage"
-        };
         warnings.push(format!(
-            "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags{advice}"
+            "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags; it did not follow the topic then, and cannot tell a transaction marker from a record that compaction has removed; leave the flagged rows out of training sets"
         ));
     }
     warnings

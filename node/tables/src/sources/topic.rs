@@ -65,7 +65,6 @@ impl TopicSource {
             id,
             ends,
             tombstone_retention: cleanup.tombstone_retention,
-            compaction_lag: cleanup.compaction_lag,
             has_retention: cleanup.has_retention,
         })
     }
@@ -91,7 +90,7 @@ impl TopicSource {
 
     /// How the topic of `partition` loses records. Kafka's settings are fetched if the cached ones have expired.
     fn current_cleanup(&mut self, partition: PartitionId) -> Result<TopicCleanup, LoadError> {
-        // After an absence, the settings decide whether a gap in the offsets is harmless, so they must be current.
+        // After an absence, the settings tell whether tombstones may have expired, so they must be current.
         let was_away = self.cleanup_used.elapsed() > BEFORE_COMPACTION.to_duration();
         if was_away || self.cleanup.is_some_and(|(fetched_at, _)| fetched_at.elapsed() >= SETTINGS_AGE_MAX) {
             self.cleanup = None;
@@ -108,7 +107,7 @@ impl TopicSource {
             // these records before the sharing began, so always assume that old records can be missing.
             Some(log) => {
                 let tombstone_retention = log.tombstone_retention().map_err(failed)?;
-                TopicCleanup { tombstone_retention, has_retention: true, ..TopicCleanup::default() }
+                TopicCleanup { tombstone_retention, has_retention: true }
             }
             None => self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default(),
         };

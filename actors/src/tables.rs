@@ -277,6 +277,11 @@ fn rules_hash(source: &SourcePlan, table: &ViewPlan) -> u64 {
     if !table_of(source).keeps_before {
         text += "\nkeep_before: false";
     }
+    // The files must be read again when the zones of the fields begin to apply to Parquet.
+    let has_zone = source.column_fields().any(|(_, field)| field.rules.zone.is_some());
+    if has_zone && source.files().is_some() && source.level >= FormatLevel::LOCAL_PARQUET_TIMES {
+        text += "\nzones apply to Parquet";
+    }
     // A table has a single measure, whose id hashes all settings that the stored rows depend on.
     let stored_rows_id = table.measures[0].id;
     xxh3_64_with_seed(text.as_bytes(), stored_rows_id.0)

@@ -155,11 +155,33 @@ def test_table_has_equal_values_from_each_form(servers, package, zone):
         assert [row["v"] for row in found] == [datetime.fromisoformat(instant(it, zone)) for it in local_times(zone)]
 
 
-def test_table_reads_parquet_as_utc_below_level_five(servers):
+def test_table_reads_parquet_as_utc_until_the_upgrade_to_level_five(servers):
     rows = write(servers, "parquet", [{"k": "a", "v": TEN}]).read_bytes()
     table = FileTable(servers, {"t": rows}, fields=f"v: {{ path: v, zone: {NEW_YORK} }}", level=4)
     table.sync()
     assert table.served(["a"]) == [TEN.replace(tzinfo=UTC)]
+
+    upgrade(table)
+    assert table.served(["a"]) == [datetime.fromisoformat(TEN_IN_NEW_YORK)]
+
+
+def test_upgrade_moves_the_rows_of_a_dated_table_to_their_zone(servers):
+    rows = [{"k": "a", "v": day, "at": TEN + timedelta(days=day)} for day in range(2)]
+    files = {"t/rows.parquet": write(servers, "parquet", rows).read_bytes()}
+    table = FileTable(servers, files, f"timestamp: {{ path: at, zone: {NEW_YORK} }}", level=4)
+    table.sync()
+
+    upgrade(table)
+    # Noon in UTC is between the old and the new time of each row.
+    spine = [{"k": "a", "as_of": f"2025-03-0{day}T12:00:00Z"} for day in (5, 6, 7)]
+    for history in (False, True):
+        assert [row["v"] for row in table.training_set(spine, history, "as-happened").rows] == [None, 0, 1]
+    assert table.served(["a"]) == [1]
+
+
+def upgrade(table):
+    table.node.command("upgrade")
+    assert table.sync()["warnings"] == []
 
 
 @pytest.mark.quick

@@ -80,7 +80,7 @@ pub struct FileShape {
     /// Whether a CSV row has a value directly after the last named column, as an unquoted separator would cause.
     pub has_spilled_cell: bool,
     /// A warning for each nested path whose value a row has under a similar name, which is not read, and for each
-    /// column whose zone is in doubt.
+    /// column whose zone or lists are in doubt.
     pub unread_names: Vec<String>,
 }
 

@@ -105,7 +105,9 @@ impl<'a> RowConverter<'a> {
                 let shape = |name: &str| self.of_all_fields(name, |field| ListShape::of(field.kind?));
                 let shapes = names.iter().enumerate().filter_map(|(at, name)| Some((at, shape(name)?)));
                 table.rewrite_lists(shapes, flags);
-                self.read_batches(&names, table, &mut note_and_take)
+                let shape = self.read_batches(&names, table.by_ref(), &mut note_and_take);
+                warnings.extend(table.list_warnings());
+                shape
             }
             FileRows::Parquet(table) => {
                 let names = self.folded(table.schema().fields().iter().map(|field| field.name())).with_context(path)?;

@@ -174,3 +174,35 @@ def test_ambiguous_list_of_a_spine_matters_only_if_it_is_read(servers):
     events = servers.write_lines("orders.jsonl", [{"k": "a", "ts": "2026-03-05T11:00:00Z", "items": RECORDS}])
     evaluate(servers, DEFINITIONS, events, spine, "--features", "bought")
     assert "spine.csv:2, column `tags`" in evaluate(servers, DEFINITIONS, events, spine, check=False).stderr
+
+
+@pytest.mark.parametrize(
+    "tool, kind, cell, cause",
+    [("numpy", "float", [1 / 3, 0.5], "NumPy rounds"), ("duckdb", "text", ["a", "b"], "DuckDB before 1.3")],
+)
+def test_list_that_its_tool_may_have_changed_gets_a_warning_in_each_kind_of_file(servers, tool, kind, cell, cause):
+    rows = export(servers, tool, [{"k": "a", "ts": "2026-03-05T11:00:00Z", "as_of": NOON, "v": cell}])
+    assert cause in read_table(servers, f"{{ list: {kind} }}", rows).stderr
+    files = FileTable(servers, {"t": rows.read_bytes()}, fields=f"v: {{ path: v, type: {{ list: {kind} }} }}")
+    assert cause in "".join(files.sync()["warnings"])
+
+    item = "decimal(9)" if kind == "float" else kind
+    definitions = f"""project: shop
+entities: {{ e: {{ join_keys: [k] }} }}
+sources:
+  orders:
+    kafka: {{ topic: orders }}
+    format: json
+    explode: v
+    fields: {{ k: k, item: {{ path: v, type: {item} }} }}
+    event_timestamp: ts
+feature_views:
+  bought:
+    entity: e
+    source: orders
+    features: {{ item: {{ last: item, window: 1d }} }}
+    request: {{ v: {{ list: {kind} }} }}
+    derived: {{ size: size(request.v) }}
+"""
+    warnings = [line for line in evaluate(servers, definitions, rows, rows).stderr.splitlines() if cause in line]
+    assert ["the spine" in line for line in warnings] in ([True, False], [False, True])

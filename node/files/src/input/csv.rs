@@ -231,7 +231,13 @@ impl CsvTable {
             .chain(backslashes)
             .chain(spilled)
             .map(str::to_owned)
+            .chain(self.list_warnings())
             .reduce(|one, other| format!("{one}; {other}"))
+    }
+
+    /// The part of [`Self::warning`] that is about the columns of lists.
+    pub fn list_warnings(&self) -> impl Iterator<Item = String> {
+        self.lists.iter().filter_map(|(column, rewriter)| rewriter.warning(&self.names[*column]))
     }
 
     /// Reads the next row. Returns false at the end of the file.

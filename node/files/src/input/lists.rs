@@ -10,6 +10,7 @@
 //! keeps its value. A cell in no known notation stays as it is, and its reader reports it like any other bad value.
 
 mod items;
+mod losses;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use serde::de::IgnoredAny;
 
 use self::items::ItemWriter;
 pub use self::items::{ItemKind, ListShape};
+use self::losses::LossSigns;
 use self::syntax::{ListDialect, ListItem};
 use super::cell::{looks_like_json, repaired};
 
@@ -36,6 +38,7 @@ pub struct ListRewriter {
     writer: ItemWriter,
     /// The dialects of the cells that only one dialect can read.
     seen: BTreeSet<ListDialect>,
+    losses: LossSigns,
 }
 
 /// A cell as JSON, or the reason why its items cannot be known.
@@ -44,12 +47,17 @@ type ListReading = Result<String, &'static str>;
 impl ListRewriter {
     /// `zone` is that of items that are times without an offset.
     pub fn new(shape: ListShape, zone: Option<&str>) -> Self {
-        Self { writer: ItemWriter::new(shape, zone), seen: BTreeSet::new() }
+        Self { writer: ItemWriter::new(shape, zone), seen: BTreeSet::new(), losses: LossSigns::default() }
     }
 
     /// Whether the zone was applied to an item.
     pub fn has_applied_zone(&self) -> bool {
         self.writer.has_applied_zone
+    }
+
+    /// A warning if the tool that wrote `column` may have lost information in the cells that were read.
+    pub fn warning(&self, column: &str) -> Option<String> {
+        self.losses.warning(column)
     }
 
     /// Returns the JSON for those cells of a batch that must change, by row.
@@ -72,13 +80,14 @@ impl ListRewriter {
             } else if let Some((dialect, reading)) = readings.pop() {
                 if readings.is_empty() {
                     self.seen.insert(dialect);
+                    self.losses.note(cell, dialect, &self.writer.shape);
                 }
                 rewritten.insert(row, reading.map_err(|cause| unclear(row, cell, cause))?);
             }
         }
 
         for (row, cell, readings) in undecided {
-            rewritten.insert(row, self.decide(readings).map_err(|cause| unclear(row, &cell, &cause))?);
+            rewritten.insert(row, self.decide(&cell, readings).map_err(|cause| unclear(row, &cell, &cause))?);
         }
         Ok(rewritten)
     }
@@ -106,9 +115,10 @@ impl ListRewriter {
     }
 
     /// Chooses among different readings by the dialect of the other cells.
-    fn decide(&self, readings: Vec<(ListDialect, ListReading)>) -> Result<String, String> {
+    fn decide(&mut self, cell: &str, readings: Vec<(ListDialect, ListReading)>) -> Result<String, String> {
         let known: Vec<_> = readings.iter().filter(|(dialect, _)| self.seen.contains(dialect)).collect();
-        if let [(_, reading)] = known[..] {
+        if let [(dialect, reading)] = known[..] {
+            self.losses.note(cell, *dialect, &self.writer.shape);
             return reading.clone().map_err(str::to_owned);
         }
 

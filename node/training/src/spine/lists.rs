@@ -68,6 +68,9 @@ impl Spine {
         })?;
 
         self.origin.has_local_times |= rewriter.has_applied_zone();
+        if let Some(warning) = rewriter.warning(&self.columns[column].name) {
+            self.origin.warnings.push(format!("the spine: {warning}"));
+        }
         self.bytes += cells.values().map(|json| size_of::<(usize, String)>() + json.capacity()).sum::<usize>();
         Ok(cells)
     }

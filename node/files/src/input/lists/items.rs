@@ -56,7 +56,7 @@ impl ListShape {
         matches!(self, Self::Members(members) if members.iter().any(|(name, _)| !name.is_empty()))
     }
 
-    fn kind_of(&self, member: &str) -> ItemKind {
+    pub(super) fn kind_of(&self, member: &str) -> ItemKind {
         match self {
             Self::Declared(item) => ItemKind::Typed(*item),
             Self::Members(members) => {
@@ -191,8 +191,13 @@ fn number(text: &str) -> Option<String> {
 /// Whether a number has all the digits that NumPy prints, and a type with this scale would keep more. NumPy prints the
 /// integers of an array with a null as floats, so 1234567891 becomes `1.23456789e+09`.
 fn may_be_rounded(text: &str, scale: u8) -> bool {
-    let Some((mantissa, exponent)) = text.split_once('e') else { return false };
-    let is_full = mantissa.split_once('.').is_some_and(|(_, fraction)| fraction.len() == NUMPY_DIGITS);
-    is_full
+    let Some((_, exponent)) = text.split_once('e') else { return false };
+    has_all_numpy_digits(text)
         && exponent.parse::<i16>().is_ok_and(|exponent| i64::from(exponent) + i64::from(scale) > NUMPY_DIGITS as i64)
+}
+
+/// Whether a number has as many digits after its point as NumPy prints at most.
+pub(super) fn has_all_numpy_digits(number: &str) -> bool {
+    let mantissa = number.split_once('e').map_or(number, |(mantissa, _)| mantissa);
+    mantissa.split_once('.').is_some_and(|(_, fraction)| fraction.len() == NUMPY_DIGITS)
 }

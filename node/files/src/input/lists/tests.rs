@@ -80,3 +80,28 @@ fn fields_of_records_get_their_types() {
     }
     assert!(first(shape(), &[r#"{"(12,2)"}"#]).contains("lack the names"));
 }
+
+fn warning(shape: ListShape, cells: &[&str]) -> String {
+    let mut rewriter = ListRewriter::new(shape, None);
+    rewriter.rewrite(cells.iter().map(Some)).unwrap();
+    rewriter.warning("list").unwrap_or_default()
+}
+
+#[test]
+fn numbers_with_all_digits_of_numpy_get_a_warning() {
+    for cell in ["[0.5 0.33333333]", "[1.23456789e-09 1.e+00]"] {
+        assert!(warning(FLOATS, &["[0.5 2. ]", cell]).contains("NumPy rounds"), "{cell}");
+    }
+    for cell in ["[0.5 2. ]", "[0.33333333, None]", "[0.33333333, NULL]", "{0.33333333,2}"] {
+        assert_eq!(warning(FLOATS, &[cell]), "", "{cell}");
+    }
+}
+
+#[test]
+fn unquoted_texts_get_a_warning_until_a_quote_shows_a_newer_duckdb() {
+    assert!(warning(TEXTS, &["[Paris, Texas]"]).contains("DuckDB before 1.3"));
+    for cells in [["[a, b]", "['Paris, Texas', c]"], ["[a]", "[]"], ["{a,b}", "['a', 'b']"]] {
+        assert_eq!(warning(TEXTS, &cells), "", "{cells:?}");
+    }
+    assert_eq!(warning(INTS, &["[1, NULL]"]), "");
+}

@@ -58,9 +58,17 @@ class Deployment:
         for service in services:
             for row in TABLE_ROWS:
                 self.python.push(service.table, row)
-        feast.connect(self.node)
+        self.declared = list(self.python.describe().features)
+        logged = feast.call("connect", addresses=[self.node.address])["warnings"]
+        reordered = {service.name for service in services if service.names != self.order_in_feast(service.names)}
+        assert set(re.findall(r"service `(\w+)` in another order", "".join(logged))) == reordered
         for service in services:
             self.python.sync_table(service.table, timeout=PATIENCE_SECONDS)
+
+    def order_in_feast(self, names):
+        """By view, and in each view's own order, as in all releases. The plugin warns if the service has another."""
+        views = [name.split(":")[0] for name in names]
+        return sorted(names, key=lambda name: (views.index(name.split(":")[0]), self.declared.index(name)))
 
 
 class ServiceCheck:
@@ -167,9 +175,8 @@ class ServiceCheck:
 
     def compare(self, path, found, expected, subject):
         where = re.sub(r"(.)\1{20,}", r"\1...", f"{self.service.name}, {path}, {subject}")
-        # Feast groups the features of a service by view.
-        order = sorted if path == "Feast plugin" else list
-        assert order(found) == order(expected), where
+        order = self.deployment.order_in_feast(expected) if path == "Feast plugin" else list(expected)
+        assert list(found) == order, where
         for name, cell in found.items():
             wanted = expected[name]
             # A sink writes decimals as text.

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import logging.handlers
 import sys
 
 import featuregrid as fg
@@ -18,12 +19,16 @@ def connect(servers, address):
 
 def main(_):
     output = sys.stdout
+    logged = logging.handlers.BufferingHandler(capacity=sys.maxsize)
+    logging.getLogger("featuregrid").addHandler(logged)
     # Feast prints its progress.
     with Servers() as servers, contextlib.redirect_stdout(sys.stderr):
         for command in map(json.loads, sys.stdin):
             answer = {}
             if command["do"] == "connect":
+                logged.flush()
                 store = connect(servers, command["addresses"][0])
+                answer["warnings"] = [record.getMessage() for record in logged.buffer]
             else:
                 service = store.get_feature_service(command["service"], allow_cache=True)
                 reply = store.get_online_features(service, command["entities"], full_feature_names=True)

@@ -8,11 +8,13 @@ from feast.types import String, from_value_type
 
 from .._catalog import Catalog, View
 from .._definition_set import Variables
+from .._diagnostics import log
 from ..definitions import Definitions, catalog_of
 from ..description import Description, Metadata, description_of
 from ._connection import FeastClient
 from ._source import FeatureGridSource
 from ._types import feast_type
+from ._views import requested_fields
 
 
 def objects(
@@ -69,8 +71,16 @@ def _key_field(entity: Entity) -> Field:
 
 def _service(name: str, catalog: Catalog, views: Mapping[str, FeatureView], metadata: Metadata) -> FeatureService:
     results: dict[str, list[str]] = {}
-    for view, result in catalog.select(name).columns.values():
-        results.setdefault(view.name, []).append(result)
+    columns = [(view.name, result) for view, result in catalog.select(name).columns.values()]
+    for view, result in columns:
+        results.setdefault(view, []).append(result)
+    in_feast = [(view, it.name) for view, names in results.items() for it in requested_fields(views[view], names)]
+    if in_feast != columns:
+        log.warning(
+            "Feast returns the features of the service `%s` in another order than featuregrid's clients and training "
+            "sets: grouped by view, and in each view's own order; select the columns by name",
+            name,
+        )
     projections: list[Any] = [views[view][names] for view, names in results.items()]
     return FeatureService(name=name, features=projections, **_arguments(metadata))
 

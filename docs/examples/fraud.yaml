@@ -1,4 +1,5 @@
-# The definitions of `featuregrid demo fraud`: workload W1, thirty features of payments by user.
+# The definitions of `featuregrid demo fraud`: thirty features of payments by user.
+version: 2
 project: payments
 entities:
   user: { join_keys: [user_id] }

@@ -1,1 +1,1 @@
-../../docs/examples/fraud.yaml
+../../simulations/src/workload/w1.yaml

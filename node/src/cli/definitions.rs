@@ -200,7 +200,7 @@ mod tests {
 
     use super::*;
 
-    const FRAUD: &str = include_str!("../../../docs/examples/fraud.yaml");
+    const FRAUD: &str = include_str!("../../../simulations/src/workload/w1.yaml");
 
     fn compiled(text: &str, previous: Option<&Plan>) -> Plan {
         let index = ControlIndex(u64::from(previous.is_some()));

@@ -18,7 +18,7 @@ mod plan_evolution;
 use super::*;
 use crate::limits;
 
-const FRAUD: &str = include_str!("../../../docs/examples/fraud.yaml");
+const FRAUD: &str = include_str!("../../../simulations/src/workload/w1.yaml");
 
 /// A file whose view `v` has these features; line 15 is the first of them.
 fn with_features(features: &str) -> String {

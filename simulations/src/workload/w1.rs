@@ -19,7 +19,7 @@ use super::{ExpectedCounts, GeneratedRecord, RecordGenerator};
 use payload::{PayloadDefect, PaymentEvent};
 
 /// The definitions the workload is made for: one view by user, thirty features.
-pub const DEFINITIONS: &str = include_str!("../../../docs/examples/fraud.yaml");
+pub const DEFINITIONS: &str = include_str!("w1.yaml");
 
 /// Must match [`DEFINITIONS`].
 const ALLOWED_LATENESS: Span = Span::seconds(60);

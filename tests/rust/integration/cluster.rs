@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers, eventually, free_address};
 
-const DEFINITIONS: &str = include_str!("../../../docs/examples/fraud.yaml");
+const DEFINITIONS: &str = include_str!("../../../simulations/src/workload/w1.yaml");
 const KEY: (&str, &str) = ("FEATUREGRID_GOSSIP__KEYS", "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=");
 
 struct ClusterFixture {

@@ -7,7 +7,7 @@ use crate::harness::{
     BackgroundProcess, FinishedCommand, S3Server, TestFolder, TestTopic, brokers, eventually, free_address,
 };
 
-const DEFINITIONS: &str = include_str!("../../../docs/examples/fraud.yaml");
+const DEFINITIONS: &str = include_str!("../../../simulations/src/workload/w1.yaml");
 const RECORDS: u64 = 20_000;
 
 /// A node with its state in an S3 bucket.

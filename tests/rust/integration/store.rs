@@ -6,7 +6,7 @@ use crate::harness::{
     BackgroundProcess, FinishedCommand, S3Server, TestFolder, UnconditionalS3Server, eventually, free_address,
 };
 
-const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/fraud.yaml");
+const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/src/workload/w1.yaml");
 
 fn status(address: &str) -> Value {
     let digest = FinishedCommand::of(&["state", "digest", "--address", address, "--wait", "60s"]);

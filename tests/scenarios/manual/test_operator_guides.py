@@ -9,7 +9,7 @@ from access_rules import Authority
 from guide_reader import GuideReader
 from kafka_topics import Topic, payment
 from python_package import environment
-from servers import FRAUD, ROOT, free_address, json_lines, run, until
+from servers import ROOT, free_address, json_lines, run, until
 
 
 def test_kafka(servers):
@@ -104,7 +104,7 @@ def test_clusters(servers, s3):
         Topic(SimpleNamespace(address=brokers), 4, name="payments")
         addresses = {f"node-{number}:{port}": free_address() for number in (1, 2, 3) for port in (7450, 7946)}
         guide.replacements |= addresses | {"BROKERS": brokers, "ADDRESS": brokers}
-        guide.write("definitions.yaml", FRAUD.read_text())
+        guide.write("definitions.yaml", (ROOT / "docs/examples/fraud.yaml").read_text())
         guide.run("> gossip.key")
         guide.run("export")
         serve = guide.take("serve")

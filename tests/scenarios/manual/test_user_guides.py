@@ -11,7 +11,7 @@ import mock_http
 from guide_reader import GuideReader
 from kafka_topics import Topic, millis, payment
 from mock_registry import MockRegistry, avro_record, serialize_avro
-from servers import FRAUD, PROGRAM, ROOT, free_address, http_get, json_lines, run, until
+from servers import PROGRAM, ROOT, free_address, http_get, json_lines, run, until
 from spark_cluster import SHORT_LIVED_JAVA, install
 
 SERVICE = "feature_services:\n  fraud_v1: { features: [user_spend:spend_24h] }\n"
@@ -234,7 +234,7 @@ def test_sinks(servers, kafka, redis):
     with GuideReader(servers, "use/sinks.md", replacements) as guide:
         topics = {name: Topic(kafka, name=name) for name in ("payments", "predictions", "spenders", "minutes")}
         sinks = yaml.safe_load(guide.yaml("Steps"))["sinks"] | yaml.safe_load(guide.yaml("Shape a webhook"))["sinks"]
-        guide.write("definitions.yaml", FRAUD.read_text() + yaml.safe_dump({"sinks": sinks}, sort_keys=False))
+        guide.write("definitions.yaml", (ROOT / "docs/examples/fraud.yaml").read_text() + yaml.safe_dump({"sinks": sinks}, sort_keys=False))
         for connection in ("SCORER", "PAGER", "CACHE"):
             guide.run(connection)
         guide.env["FEATUREGRID_SCHEMA_REGISTRY__URL"] = MockRegistry(servers).url

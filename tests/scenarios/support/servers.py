@@ -27,7 +27,7 @@ NODE_PROGRAM = os.environ.get("NODE_PROGRAM", PROGRAM)
 # The earlier releases that run in the tests. What all releases have stored is in tests/data/golden.
 LAST_RELEASE = "ff822d52"
 RELEASE_0_2 = "51a6da3b"
-FRAUD = ROOT / "docs/examples/fraud.yaml"
+FRAUD = ROOT / "simulations/src/workload/w1.yaml"
 PUSH = ROOT / "tests/data/definitions/push.yaml"
 # Waits end with their condition. These limits only end hangs.
 PATIENCE_SECONDS = 300

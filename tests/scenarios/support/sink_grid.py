@@ -1,4 +1,4 @@
-"""A cluster with the definitions of docs/examples/fraud.yaml and some sinks, its payments, and its output topics."""
+"""A cluster with the definitions of simulations/src/workload/w1.yaml and some sinks, its payments, and its output topics."""
 
 import contextlib
 import json

@@ -26,7 +26,7 @@ import yaml
 CHART = Path(__file__).parents[3] / "chart"
 ALERTS = Path(__file__).parents[2] / "data" / "chart" / "alerts.yaml"
 KUBERNETES = ("1.30", "1.37")
-DEFINITIONS = (Path(__file__).parents[3] / "docs" / "examples" / "fraud.yaml").read_text()
+DEFINITIONS = (Path(__file__).parents[3] / "simulations/src/workload/w1.yaml").read_text()
 GRID = {"kafka": {"brokers": "kafka:9092"}, "store": {"url": "s3://features/grid"}}
 # Kinds of the Prometheus operator and cert-manager, with the keys of their spec: Kubernetes has no schema for them.
 OPERATOR = {

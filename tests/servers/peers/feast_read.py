@@ -2,7 +2,7 @@
 
     feast_read.py --path URL --users N --featuregrid BIN --address HOST:PORT
 
-Reads users u1..uN of the view in docs/examples/fraud.yaml, then asks `featuregrid get` for the same users at the evaluation time of
+Reads users u1..uN of the view in simulations/src/workload/w1.yaml, then asks `featuregrid get` for the same users at the evaluation time of
 Feast's reply (its header featuregrid-instant), and prints {"users", "compared", "present", "differing", "odd_keys"}. Unusual keys
 must behave as observed with Feast's own server (0.66, SQLite store), with one exception: for an invalid request Feast returns
 500, which its client retries three times, and featuregrid returns 400.
@@ -25,7 +25,7 @@ from feast.permissions.client.http_auth_requests_wrapper import get_http_auth_re
 from feast.protos.feast.serving.ServingService_pb2 import FieldStatus
 from feast.types import Float64, Int64, String
 
-DEFINITIONS = Path(__file__).resolve().parents[3] / "docs" / "examples" / "fraud.yaml"
+DEFINITIONS = Path(__file__).resolve().parents[3] / "simulations/src/workload/w1.yaml"
 INSTANT = "featuregrid-instant"
 # Only the statuses that Feast has can be compared.
 STATUSES = {"PRESENT", "NULL_VALUE", "NOT_FOUND", "OUTSIDE_MAX_AGE"}

@@ -1,5 +1,6 @@
 # Measurements per sensor over the last minute and the last hour. The definitions of `featuregrid demo iot`;
 # `featuregrid produce sensors` fills their topic.
+version: 2
 project: plant
 entities:
   sensor: { join_keys: [sensor_id] }

@@ -1,5 +1,6 @@
 # A shop: user interests and item performance, from one topic. The definitions of `featuregrid demo reco`;
 # `featuregrid produce clicks` fills their topic.
+version: 2
 project: shop
 entities:
   user: { join_keys: [user_id] }

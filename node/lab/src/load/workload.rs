@@ -4,7 +4,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest};
 use featuregrid_simulations::workload::clicks::ClickWorkload;
 use featuregrid_simulations::workload::sensors::SensorWorkload;
-use featuregrid_simulations::workload::w1::{self, W1Parameters, W1Workload};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use featuregrid_simulations::workload::{EvenParameters, RecordGenerator};
 
 /// Few enough users that each has frequent events.
@@ -82,7 +82,7 @@ impl SimulatedWorkload {
     #[must_use]
     pub fn definitions(self) -> &'static str {
         match self {
-            Self::Payments => w1::DEFINITIONS,
+            Self::Payments => include_str!("../../../../docs/examples/fraud.yaml"),
             Self::Sensors => include_str!("../demo/iot.yaml"),
             Self::Clicks => include_str!("../demo/reco.yaml"),
         }

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn every_field_has_a_value_of_its_kind() {
-        let text = include_str!("../../../../docs/examples/fraud.yaml");
+        let text = include_str!("../../../../simulations/src/workload/w1.yaml");
         let plan = definition::compile(text, "fraud.yaml", None, ControlIndex::default()).unwrap();
         let source = &plan.sources[0];
         let view = &plan.views[0];

@@ -97,3 +97,10 @@ fn records_are_of_the_declared_size_and_spread() {
     let users: std::collections::BTreeSet<_> = records.iter().map(|record| &record.key).collect();
     assert!(users.len() > 8_000, "{} users", users.len());
 }
+
+#[test]
+fn example_of_the_manual_differs_only_in_its_version() {
+    let example = include_str!("../../../../docs/examples/fraud.yaml");
+    let (_, after_comment) = DEFINITIONS.split_once('\n').unwrap();
+    assert!(example.ends_with(&format!("version: 2\n{after_comment}")));
+}

@@ -58,6 +58,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
 use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TopicLedger};
+use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -117,6 +118,8 @@ pub struct TableLoader {
     followed: SourcePosition,
     /// The end of the table log when the topic was last followed, and the newest versions up to there.
     recent_versions: Option<(Offset, RecentVersions)>,
+    /// The start of the last absence after which the topic was compared before it was followed.
+    compared_absence: Option<Timestamp>,
     /// Whether this loader has been at the end of the source.
     is_running: bool,
     /// A hash of the state of the source when it was refused, and the reason.
@@ -178,6 +181,7 @@ impl TableLoader {
             head,
             followed,
             recent_versions: None,
+            compared_absence: None,
             is_running: false,
             refusal: None,
         };
@@ -278,8 +282,7 @@ fn rules_hash(source: &SourcePlan, table: &ViewPlan) -> u64 {
         text += "\nkeep_before: false";
     }
     // The files must be read again when the zones of the fields begin to apply to Parquet.
-    let has_zone = source.column_fields().any(|(_, field)| field.rules.zone.is_some());
-    if has_zone && source.files().is_some() && source.level >= FormatLevel::LOCAL_PARQUET_TIMES {
+    if source.has_files_with_zones() && source.level >= FormatLevel::LOCAL_PARQUET_TIMES {
         text += "\nzones apply to Parquet";
     }
     // A table has a single measure, whose id hashes all settings that the stored rows depend on.

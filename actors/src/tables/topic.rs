@@ -15,20 +15,19 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
+use super::offset_gaps::{ABSENCE_ALLOWED, GapLoss, LoaderAbsence};
 use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use super::time_order::PartitionMerge;
 use super::topic_decoder::TopicDecoder;
 use super::version_clock::{self, RecentVersions, USUAL_TRANSIT, VersionClock};
 use super::writer::SegmentWriter;
-use super::{LoadMode, TableLoader, offset_gaps, table_of, topic_changes};
+use super::{LoadMode, TableLoader, table_of, topic_changes};
 use crate::decode::{RawRecord, RecordHeaders};
 
-/// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
-/// comparisons.
-const ABSENCE_ALLOWED: Span = Span::seconds(60);
 /// The pause after a refused comparison.
 const RETRY_AFTER: Span = Span::seconds(60);
 
@@ -41,6 +40,24 @@ pub(super) struct TopicCursor {
     pub(super) last: TopicFingerprints,
     /// When the loader was last at the end of the topic.
     pub(super) at_end: Timestamp,
+}
+
+impl TopicCursor {
+    /// Whether a partition ends with an offset that has no record, as the marker of a transaction does.
+    fn ends_with_marker(&self) -> bool {
+        let is_before_end = |(partition, last): (&u32, &RecordFingerprint)| {
+            self.next.get(partition).is_some_and(|next| last.offset + 1 < *next)
+        };
+        self.last.iter().any(is_before_end)
+    }
+}
+
+/// How following a topic has ended.
+enum FollowOutcome {
+    AtEnd,
+    /// It has stopped before a gap that may have held tombstones. Lookups wait for the position after that gap, so they
+    /// do not see the rows that a comparison then deletes.
+    BeforeGap,
 }
 
 impl TableLoader {
@@ -61,11 +78,12 @@ impl TableLoader {
             let result = self.follow(ports, &topic, &from, now);
             let may_have_missed_records = match &result {
                 // Following may have taken so long that tombstones expired before they were read.
-                Ok(()) => self.may_lack_tombstones(&topic, &from, ports.now()),
+                Ok(FollowOutcome::AtEnd) => self.may_lack_tombstones(&topic, &from, ports.now()),
+                Ok(FollowOutcome::BeforeGap) => return self.compare_and_resume(ports, mode, &topic, now),
                 Err(error) => matches!(error, LoadError::RecordsLost),
             };
             if !may_have_missed_records {
-                return result;
+                return result.map(drop);
             }
             // The topic may have replaced records that were read.
             self.head.cursor.ledger.topic.may_lack_read_rows |= result.is_err();
@@ -97,9 +115,8 @@ impl TableLoader {
         let period = now.floor(RETRY_AFTER).0 as u64;
         self.unless_refused(period, mode, |this| this.compare_topic(ports, mode, resume_from.as_ref()))?;
         self.followed = SourcePosition::Unknown;
-        if resume_from.is_none() {
-            return Ok(());
-        }
+        let Some(resume_from) = resume_from else { return Ok(()) };
+        self.compared_absence = Some(resume_from.at_end);
 
         // The comparison has restored the old position, and `Requested` follows the topic from there.
         self.load_topic(ports, LoadMode::Requested)
@@ -151,7 +168,7 @@ impl TableLoader {
         TopicState { id, ends, tombstone_retention, .. }: &TopicState,
         from: &TopicCursor,
         now: Timestamp,
-    ) -> Result<(), LoadError> {
+    ) -> Result<FollowOutcome, LoadError> {
         let mut clock = self.version_clock(from, ports.now());
         let TopicCursor { next: saved_offsets, mut last, at_end } = from.clone();
         let plan = Arc::clone(&self.plan);
@@ -160,7 +177,24 @@ impl TableLoader {
         let mut decoder = None;
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
-        let absence = TimeRange { oldest: at_end, newest: now };
+        let absence = self.absence(from, tombstone_retention.is_some(), now);
+        let must_compare = has_topic_ledger && self.compared_absence != Some(at_end);
+        let mut is_before_gap = false;
+        // An error ends the reading of the topic.
+        let mut note_loss = |writer: &mut SegmentWriter<'_, _>, loss: GapLoss| {
+            is_before_gap = loss == GapLoss::Tombstones && must_compare;
+            if is_before_gap {
+                return Err(LoadError::Interrupted);
+            }
+            if loss > GapLoss::Nothing {
+                writer.note_missed_changes()?;
+                if has_topic_ledger {
+                    let period = TimeRange { oldest: at_end, newest: now };
+                    topic_changes::note_gap(&mut writer.cursor.ledger.topic, &plan.sources[source], period);
+                }
+            }
+            Ok(())
+        };
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
@@ -173,12 +207,7 @@ impl TableLoader {
         let mut expected_offsets = next.clone();
         let mut copy_record = |partition: u32, record: &RawRecord<'_>| {
             let expected = expected_offsets.insert(partition, record.offset + 1).unwrap_or(0);
-            if offset_gaps::may_hide_change(record.offset.saturating_sub(expected), absence) {
-                writer.note_missed_changes()?;
-                if has_topic_ledger {
-                    topic_changes::note_gap(&mut writer.cursor.ledger.topic, &plan.sources[source], absence);
-                }
-            }
+            note_loss(&mut writer, absence.loss_before_record(record.offset.saturating_sub(expected)))?;
 
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
             let rows = decoder.decode(ports, partition, record)?;
@@ -208,19 +237,19 @@ impl TableLoader {
             Ok(())
         };
 
-        // The changes of a row must be applied in time order, even if they are in different partitions.
-        if ends.iter().filter(|(partition, end)| next[partition] < **end).count() > 1 {
-            let mut merge = PartitionMerge::new(ports.sort()?);
-            ports
-                .read_topic(&next, &saved_fingerprints, ends, &mut |partition, record| merge.push(partition, record))?;
-            merge.finish(copy_record)?;
-        } else {
-            ports.read_topic(&next, &saved_fingerprints, ends, &mut copy_record)?;
+        let read = read_in_time_order(ports, &next, &saved_fingerprints, ends, &mut copy_record).and_then(|()| {
+            let missing = ends.iter().map(|(partition, end)| end.saturating_sub(expected_offsets[partition]));
+            note_loss(&mut writer, absence.loss_at_end(missing.max().unwrap_or(0)))
+        });
+        if is_before_gap {
+            return Ok(FollowOutcome::BeforeGap);
         }
+        read?;
 
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         if has_topic_ledger {
             writer.cursor.ledger.topic.is_compacted = tombstone_retention.is_some();
+            writer.cursor.ledger.topic.has_transactions |= from.ends_with_marker();
         }
         let mut report = LoadReport { time: now, ..writer.count_followed()? };
         report.loaded = report.changed + report.deleted;
@@ -244,8 +273,35 @@ impl TableLoader {
             writer.finish_unless_empty()?;
         }
         self.recent_versions = Some((self.head.end, clock.into_versions()));
-        Ok(())
+        Ok(FollowOutcome::AtEnd)
     }
+
+    fn absence(&self, from: &TopicCursor, is_compacted: bool, now: Timestamp) -> LoaderAbsence {
+        let ledger = &self.head.cursor.ledger.topic;
+        LoaderAbsence {
+            duration: now - from.at_end,
+            was_running: self.is_running,
+            is_compacted,
+            may_have_transactions: ledger.has_transactions || from.last.is_empty() || from.ends_with_marker(),
+        }
+    }
+}
+
+/// Reads from `next` to `ends`. The changes of a row must be applied in time order, even if they are in different
+/// partitions.
+fn read_in_time_order(
+    ports: &impl LoaderPorts,
+    next: &TopicOffsets,
+    last: &TopicFingerprints,
+    ends: &TopicOffsets,
+    take: &mut impl FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
+) -> Result<(), LoadError> {
+    if ends.iter().filter(|(partition, end)| next[partition] < **end).count() <= 1 {
+        return ports.read_topic(next, last, ends, take);
+    }
+    let mut merge = PartitionMerge::new(ports.sort()?);
+    ports.read_topic(next, last, ends, &mut |partition, record| merge.push(partition, record))?;
+    merge.finish(take)
 }
 
 /// Adds the counts of a staged load to `report`, if that load has rejected rows. Such rows become dead letters only

@@ -34,6 +34,7 @@ pub(super) fn note_topic(ledger: &mut TopicLedger, position: &SourcePosition, to
         ledger.read.clear();
         ledger.has_grown = false;
         ledger.is_compacted = false;
+        ledger.has_transactions = false;
         ledger.key_changes = KeyChanges::default();
         ledger.awaited_snapshot = Some(AwaitedSnapshot::UNCOUNTED);
     }

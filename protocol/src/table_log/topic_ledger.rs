@@ -23,6 +23,8 @@ pub struct TopicLedger {
     pub has_grown: bool,
     /// Whether the topic is compacted, or was when it was last followed.
     pub is_compacted: bool,
+    /// Whether a partition has ever ended with the marker of a transaction.
+    pub has_transactions: bool,
     pub key_changes: KeyChanges,
     /// The absent rows for which the last comparison found only a record that had been read before.
     pub orphans: OrphanedRecords,

@@ -358,3 +358,27 @@ def test_status_names_the_sources_that_need_an_upgrade(shop):
         assert "featuregrid upgrade" in node.command(*command, check=False).stderr
     node.command("upgrade")
     assert node.status()["sources_needing_upgrade"] == []
+
+
+def test_row_whose_tombstone_has_expired_in_an_outage_is_deleted_whatever_the_settings_are_afterwards(servers):
+    kafka = servers.kafka(MORE_PROPERTIES="log.cleaner.enable=true\nlog.cleaner.backoff.ms=200")
+    shop = PricedPayments(servers, kafka)
+    config = {"segment.ms": "500", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"}
+    shop.prices = Topic(kafka, config=config)
+    shop.prices.produce([price("tea", 1), price("cup", 1)])
+    shop.start(PRICES, PRICED)
+    shop.sync("prices")
+    shop.node.stop()
+    stopped = now()
+    shop.prices.produce([price("tea", 1) | {"value": None}])
+    shop.prices.configure("cleanup.policy", "compact")
+
+    def has_lost_the_tombstone():
+        shop.prices.produce([price("cup", 1)])
+        return now() > stopped + 3000 and all(b"tea" not in record.key() for record in shop.prices.records())
+
+    until("the tombstone has expired", has_lost_the_tombstone)
+    shop.prices.configure("cleanup.policy", "delete")
+    shop.node.start().ready()
+    shop.sync("prices")
+    assert shop.node.json("get", "prices", "item=tea")[0]["features"]["price"] is None

@@ -180,7 +180,7 @@ def test_upgrade_moves_the_rows_of_a_dated_table_to_their_zone(servers):
 
 
 def upgrade(table):
-    table.node.command("upgrade")
+    assert "table `t` reads its files again" in table.node.command("upgrade").stderr
     assert table.sync()["warnings"] == []
 
 

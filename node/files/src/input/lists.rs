@@ -70,7 +70,11 @@ impl ListRewriter {
         for (row, cell) in cells.enumerate() {
             let Some(cell) = cell else { continue };
             let cell = cell.as_ref().trim();
-            if !looks_like_json(cell) || self.is_final_json(cell) {
+            if !looks_like_json(cell) {
+                continue;
+            }
+            self.losses.note_numbers(cell, &self.writer.shape);
+            if self.is_final_json(cell) {
                 continue;
             }
 
@@ -80,8 +84,8 @@ impl ListRewriter {
             } else if let Some((dialect, reading)) = readings.pop() {
                 if readings.is_empty() {
                     self.seen.insert(dialect);
-                    self.losses.note(cell, dialect, &self.writer.shape);
                 }
+                self.losses.note_texts(cell, dialect, &self.writer.shape);
                 rewritten.insert(row, reading.map_err(|cause| unclear(row, cell, cause))?);
             }
         }
@@ -118,7 +122,7 @@ impl ListRewriter {
     fn decide(&mut self, cell: &str, readings: Vec<(ListDialect, ListReading)>) -> Result<String, String> {
         let known: Vec<_> = readings.iter().filter(|(dialect, _)| self.seen.contains(dialect)).collect();
         if let [(dialect, reading)] = known[..] {
-            self.losses.note(cell, *dialect, &self.writer.shape);
+            self.losses.note_texts(cell, *dialect, &self.writer.shape);
             return reading.clone().map_err(str::to_owned);
         }
 

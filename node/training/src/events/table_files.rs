@@ -46,7 +46,8 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
 
     let CheckedSource { warnings, earlier_winners } = check.finish(DiskSort::new)?;
     for warning in warnings {
-        feed.warn(path, warning)?;
+        // A warning begins with its file, which may be the whole source.
+        feed.warn(path, warning.strip_prefix(&format!("{}: ", path.display())).unwrap_or(&warning).to_owned())?;
     }
 
     // Among rows with the same key, a training set uses the last one, whereas a loader may choose an earlier one. Send

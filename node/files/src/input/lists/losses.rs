@@ -16,36 +16,46 @@ const UNQUOTED: &str = "has texts without quotes, which is right unless DuckDB b
 #[derive(Debug, Default)]
 pub(super) struct LossSigns {
     has_rounded_numbers: bool,
+    /// NumPy writes no commas, so its signs mean nothing in a column that has one.
+    has_commas: bool,
     has_unquoted_texts: bool,
-    /// Only the releases of DuckDB that quote a comma write any quoted item.
+    /// Only the releases of DuckDB that quote a comma write a text in the quotes that it needs.
     has_quoted_text: bool,
 }
 
 impl LossSigns {
-    /// Notes a cell that is known to be in `dialect`.
-    pub(super) fn note(&mut self, cell: &str, dialect: ListDialect, shape: &ListShape) {
-        let Some(list) = dialect.parse(cell) else { return };
-        match dialect {
-            // A list of pandas has commas, and all digits.
-            ListDialect::Python if !cell.contains(',') => self.has_rounded_numbers |= has_rounded_number(&list),
-            ListDialect::DuckDb => self.note_texts(&list, shape.kind_of("")),
-            ListDialect::Python | ListDialect::Postgres => {}
+    /// Notes any cell, because NumPy's array of a single number is also JSON.
+    pub(super) fn note_numbers(&mut self, cell: &str, shape: &ListShape) {
+        self.has_commas = self.has_commas || cell.contains(',');
+        if !self.has_commas && !self.has_rounded_numbers && !shape.has_only_texts() {
+            self.has_rounded_numbers = ListDialect::Python.parse(cell).is_some_and(|list| has_rounded_number(&list));
         }
     }
 
-    fn note_texts(&mut self, list: &ListItem<'_>, kind: ItemKind) {
+    /// Notes a cell that is read in `dialect`.
+    pub(super) fn note_texts(&mut self, cell: &str, dialect: ListDialect, shape: &ListShape) {
+        if dialect == ListDialect::DuckDb
+            && let Some(list) = dialect.parse(cell)
+        {
+            self.note_items(&list, shape.kind_of(""));
+        }
+    }
+
+    fn note_items(&mut self, list: &ListItem<'_>, kind: ItemKind) {
         let ListItem::List(items) = list else { return };
         for item in items {
             match item {
+                // These apostrophes may be part of the text.
+                ListItem::Quoted(_) if item.has_needless_quotes() => self.has_unquoted_texts = true,
                 ListItem::Quoted(_) => self.has_quoted_text = true,
                 ListItem::Bare(word) if is_text(word, kind) => self.has_unquoted_texts |= items.len() > 1,
-                _ => self.note_texts(item, kind),
+                _ => self.note_items(item, kind),
             }
         }
     }
 
     pub(super) fn warning(&self, column: &str) -> Option<String> {
-        let cause = if self.has_rounded_numbers {
+        let cause = if self.has_rounded_numbers && !self.has_commas {
             ROUNDED
         } else if self.has_unquoted_texts && !self.has_quoted_text {
             UNQUOTED

@@ -89,7 +89,7 @@ fn warning(shape: ListShape, cells: &[&str]) -> String {
 
 #[test]
 fn numbers_with_all_digits_of_numpy_get_a_warning() {
-    for cell in ["[0.5 0.33333333]", "[1.23456789e-09 1.e+00]"] {
+    for cell in ["[0.5 0.33333333]", "[1.23456789e-09 1.e+00]", "[0.33333333]"] {
         assert!(warning(FLOATS, &["[0.5 2. ]", cell]).contains("NumPy rounds"), "{cell}");
     }
     for cell in ["[0.5 2. ]", "[0.33333333, None]", "[0.33333333, NULL]", "{0.33333333,2}"] {
@@ -99,7 +99,9 @@ fn numbers_with_all_digits_of_numpy_get_a_warning() {
 
 #[test]
 fn unquoted_texts_get_a_warning_until_a_quote_shows_a_newer_duckdb() {
-    assert!(warning(TEXTS, &["[Paris, Texas]"]).contains("DuckDB before 1.3"));
+    for cells in [["[Paris, Texas]", "[a]"], ["[1, 2]", "[]"], ["['q', r]", "[a, b]"]] {
+        assert!(warning(TEXTS, &cells).contains("DuckDB before 1.3"), "{cells:?}");
+    }
     for cells in [["[a, b]", "['Paris, Texas', c]"], ["[a]", "[]"], ["{a,b}", "['a', 'b']"]] {
         assert_eq!(warning(TEXTS, &cells), "", "{cells:?}");
     }

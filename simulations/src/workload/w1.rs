@@ -10,6 +10,7 @@ mod payload;
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::partitioner;
+use featuregrid_protocol::plan::ReadingVersion;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::random::RandomStream;
@@ -48,6 +49,8 @@ pub struct W1Parameters {
     pub malformed: u32,
     /// Of 100,000 records, how many have no payload.
     pub tombstones: u32,
+    /// The `reading` of the source, which decides whether an invalid amount rejects its record.
+    pub reading: ReadingVersion,
 }
 
 impl W1Parameters {
@@ -65,6 +68,7 @@ impl W1Parameters {
             late: 1000,
             malformed: 100,
             tombstones: 0,
+            reading: ReadingVersion::One,
         }
     }
 }
@@ -177,6 +181,14 @@ impl Iterator for W1Workload {
             RecordKind::Good => {
                 event.ts = self.event_time(partition, disordered);
                 Some(event.json(&key))
+            }
+            RecordKind::Malformed(kind)
+                if kind.is_invalid_amount() && self.parameters.reading != ReadingVersion::One =>
+            {
+                self.expected.routed += 1;
+                let newest = &mut self.newest[partition.0 as usize];
+                *newest = disordered.max(*newest);
+                Some(event.malformed(&key, kind))
             }
             RecordKind::Malformed(kind) => {
                 self.expected.dead_lettered += 1;

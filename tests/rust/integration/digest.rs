@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers, free_address};
 
-const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/src/workload/w1.yaml");
+const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/fraud.yaml");
 
 fn fill(topic: &str) {
     let run = ["demo", "fraud", "--events", "60000", "--seed", "5", "--verify", "--report", "json"];

@@ -1,5 +1,6 @@
 //! The simulated workloads: their records, their definitions, and the features that demos show.
 
+use featuregrid_protocol::plan::ReadingVersion;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest};
 use featuregrid_simulations::workload::clicks::ClickWorkload;
@@ -181,7 +182,7 @@ impl SimulatedWorkload {
     pub fn verification_records(self, seed: u64, events: u64) -> Box<dyn RecordGenerator> {
         let W1Parameters { partitions, start, span, disorder, .. } = W1Parameters::new(seed, events);
         match self {
-            Self::Payments => Box::new(W1Workload::new(W1Parameters::new(seed, events))),
+            Self::Payments => Box::new(W1Workload::new(of_demo(seed, events))),
             Self::Sensors | Self::Clicks => {
                 self.records(GeneratorSettings { seed, events, partitions, start, span, disorder })
             }
@@ -191,7 +192,12 @@ impl SimulatedWorkload {
 
 fn payments(even: &EvenParameters) -> W1Parameters {
     let EvenParameters { seed, events, partitions, keys, start, span, disorder } = even.clone();
-    W1Parameters { partitions, users: keys, start, span, disorder, ..W1Parameters::new(seed, events) }
+    W1Parameters { partitions, users: keys, start, span, disorder, ..of_demo(seed, events) }
+}
+
+/// The standard parameters, for the definitions of the demo.
+fn of_demo(seed: u64, events: u64) -> W1Parameters {
+    W1Parameters { reading: ReadingVersion::Two, ..W1Parameters::new(seed, events) }
 }
 
 #[cfg(test)]

@@ -47,7 +47,11 @@ impl PayloadDefect {
 
     /// Whether the record passes the source-level checks and is rejected only by a view.
     pub(super) fn is_rejected_by_view(self) -> bool {
-        matches!(self, Self::AmountIsBool | Self::AmountIsWords | Self::NullKey)
+        self.is_invalid_amount() || self == Self::NullKey
+    }
+
+    pub(super) fn is_invalid_amount(self) -> bool {
+        matches!(self, Self::AmountIsBool | Self::AmountIsWords)
     }
 }
 

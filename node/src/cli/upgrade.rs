@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::{UpgradeRequest, UpgradeResponse};
 use featuregrid_server::client;
 use serde_json::json;
 
 use super::duration;
-use super::output::OutputFormat;
+use super::output::{OutputFormat, print_warnings};
 
 /// `featuregrid upgrade`
 #[derive(Debug, clap::Args)]
@@ -50,5 +51,19 @@ pub(super) async fn run(arguments: UpgradeArguments) -> anyhow::Result<ExitCode>
             say!("format level {level} is in force; releases that only read level {previous} can no longer start")
         }
     }
+    if previous < FormatLevel::LOCAL_PARQUET_TIMES.0 {
+        warn_of_zones(&address).await;
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names the tables whose Parquet times may now differ from those that they have served.
+async fn warn_of_zones(address: &str) {
+    // The upgrade has succeeded, also for a caller who may not see the definitions.
+    let Ok(served) = super::definitions::served(address).await else { return };
+    let tables = served.plan.sources.iter().filter(|source| !source.past.is_pending && source.has_files_with_zones());
+    print_warnings(&Vec::from_iter(tables.map(|table| format!(
+        "table `{0}` reads its files again, because `zone` now applies to Parquet times without a zone; if it has such times, they stay in UTC in rows whose files are gone, and for earlier times of an undated table; restore those files, refill the sources that look it up, and train with --events {0}=PATH",
+        table.name
+    ))));
 }

@@ -163,6 +163,12 @@ impl SourcePlan {
         in_payload.filter_map(|field| Some((field.path.first()?.name()?, field)))
     }
 
+    /// Whether this is a table of files in which a field declares a zone.
+    #[must_use]
+    pub fn has_files_with_zones(&self) -> bool {
+        self.files().is_some() && self.column_fields().any(|(_, field)| field.rules.zone.is_some())
+    }
+
     /// The columns that a table of files declares, sorted.
     #[must_use]
     pub fn columns(&self) -> Vec<&str> {

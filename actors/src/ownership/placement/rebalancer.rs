@@ -276,10 +276,14 @@ impl Rebalancer {
         // The lease of a process that is no member can block a claim too, and the loop above never reports it. Such a
         // process is reported after a timeout, or immediately if its node has restarted.
         let blocking_claims = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
+        // The start fences this node's earlier processes, but takes one for alive if its last renewal lands late.
+        let may_fence = |other: &Incarnation| {
+            other.node != self.me || engine.incarnation().is_some_and(|own| other.boot < own.boot)
+        };
         // Abandoned leases count too: a process that ended during its start has a lease, but never became a member.
         let blocking: Vec<Incarnation> = blocking_claims
             .chain(engine.abandoned_leases())
-            .filter(|incarnation| incarnation.node != self.me && !self.is_alive(*incarnation))
+            .filter(|incarnation| may_fence(incarnation) && !self.is_alive(*incarnation))
             .collect();
         self.unknown_blockers.retain(|incarnation, _| blocking.contains(incarnation));
         for incarnation in blocking {

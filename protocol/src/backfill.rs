@@ -36,6 +36,9 @@ pub struct BackfillRequest {
     /// The explicitly requested fills. Also stored separately.
     #[serde(skip)]
     pub fill: FillRequest,
+    /// The sources of events that give way to new ones of the same names. Also stored separately.
+    #[serde(skip)]
+    pub replace: BTreeSet<String>,
 }
 
 /// The names of the derived sources whose lookups are recomputed even if their definitions are unchanged.

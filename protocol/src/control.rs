@@ -91,6 +91,14 @@ pub enum ControlChange {
     EraseUnread { definitions: String, request: Box<ErasureRequest>, unread: BTreeSet<SourceId> },
     /// Stops, resumes or purges sources. `definitions` repeats the active text.
     Sources { definitions: String, change: SourceChange },
+    /// Like [`Self::Fill`], for a backfill that replaces the sources with these names.
+    Replace {
+        definitions: String,
+        start_offsets: OffsetVector,
+        request: Box<BackfillRequest>,
+        fill: Box<FillRequest>,
+        sources: BTreeSet<String>,
+    },
 }
 
 impl ControlChange {
@@ -129,7 +137,13 @@ impl ControlChange {
         start_offsets: OffsetVector,
         mut request: BackfillRequest,
     ) -> Self {
-        // `request.import` and `request.fill` are not serialized with the request, so they move to other fields.
+        // The request is serialized without `import`, `fill` and `replace`, so these move to other fields.
+        if !request.replace.is_empty() {
+            let fill = Box::new(std::mem::take(&mut request.fill));
+            let sources = std::mem::take(&mut request.replace);
+            return Self::Replace { definitions, start_offsets, request: Box::new(request), fill, sources };
+        }
+
         let import = request.import.take();
         if !request.fill.is_empty() {
             let fill = Box::new(std::mem::take(&mut request.fill));
@@ -171,13 +185,17 @@ impl ControlChange {
                 let import = import.as_deref().cloned();
                 Some(BackfillRequest { import, fill: FillRequest::clone(fill), ..BackfillRequest::clone(request) })
             }
+            Self::Replace { request, fill, sources, .. } => {
+                let fill = FillRequest::clone(fill);
+                Some(BackfillRequest { fill, replace: sources.clone(), ..BackfillRequest::clone(request) })
+            }
             _ => None,
         }
     }
 
     #[must_use]
     pub fn starts_backfill(&self) -> bool {
-        matches!(self, Self::Backfill { .. } | Self::Import { .. } | Self::Fill { .. })
+        matches!(self, Self::Backfill { .. } | Self::Import { .. } | Self::Fill { .. } | Self::Replace { .. })
     }
 
     #[must_use]
@@ -211,7 +229,7 @@ impl ControlChange {
             Self::Import { .. } | Self::Fill { .. } | Self::Erase { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
             Self::LostRows { .. } => FormatLevel::LOST_ROWS,
             Self::EraseUnread { .. } => FormatLevel::UNREAD_ERASURES,
-            Self::Sources { .. } => FormatLevel::SOURCE_CHANGES,
+            Self::Sources { .. } | Self::Replace { .. } => FormatLevel::SOURCE_CHANGES,
         }
     }
 
@@ -231,6 +249,7 @@ impl ControlChange {
         | Self::EraseUnread { definitions, .. }
         | Self::LostRows { definitions, .. }
         | Self::Sources { definitions, .. }
+        | Self::Replace { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -249,6 +268,7 @@ impl ControlChange {
         | Self::EraseUnread { definitions, .. }
         | Self::LostRows { definitions, .. }
         | Self::Sources { definitions, .. }
+        | Self::Replace { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -256,9 +276,10 @@ impl ControlChange {
     /// The text of the definitions that are served after the backfill that this change starts, if any.
     pub fn target_definitions_mut(&mut self) -> Option<&mut Arc<str>> {
         match self {
-            Self::Backfill { request, .. } | Self::Import { request, .. } | Self::Fill { request, .. } => {
-                Some(&mut request.definitions)
-            }
+            Self::Backfill { request, .. }
+            | Self::Import { request, .. }
+            | Self::Fill { request, .. }
+            | Self::Replace { request, .. } => Some(&mut request.definitions),
             _ => None,
         }
     }
@@ -271,7 +292,8 @@ impl ControlChange {
             Self::Genesis { v0, .. } | Self::GenesisAt { v0, .. } | Self::TruncatedGenesis { v0, .. } => v0,
             Self::Definitions { start_offsets, .. }
             | Self::Backfill { start_offsets, .. }
-            | Self::Fill { start_offsets, .. } => start_offsets,
+            | Self::Fill { start_offsets, .. }
+            | Self::Replace { start_offsets, .. } => start_offsets,
             Self::EndBackfill { .. }
             | Self::Split { .. }
             | Self::Import { .. }

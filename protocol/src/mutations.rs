@@ -304,6 +304,12 @@ mutations! {
     M4LateSnapshot => "m4_late_snapshot",
     /// A range is restored from a manifest that was read before the snapshot from which its source was resumed.
     M5OldSnapshot => "m5_old_snapshot",
+    /// The leader epochs of a mirror are compared with those of the original topic.
+    M6ComparesEpochs => "m6_compares_epochs",
+    /// A successor counts both a former dead letter and its replayed copy.
+    M7CountsReplays => "m7_counts_replays",
+    /// The definitions may shorten the time for which event ids are known.
+    M8ForgetsIdsSooner => "m8_forgets_ids_sooner",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

@@ -50,6 +50,7 @@ pub mod sink;
 mod source_kind;
 mod source_list;
 mod stream;
+mod succession;
 mod table;
 mod undated;
 mod undecided;
@@ -91,6 +92,7 @@ pub use session::SessionWindow;
 pub use source_kind::SourceKind;
 pub use source_list::SourceList;
 pub use stream::{SourceGap, SourceStream, StreamState, TopicBinding};
+pub use succession::{SourceSuccession, SourceTakeover};
 pub use table::{DateOrder, DatedRows, DecimalMark, TableField, TableFiles, TablePlan, TableRow, TableValue};
 pub use undated::UndatedPolicy;
 

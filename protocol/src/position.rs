@@ -153,7 +153,7 @@ impl PartialEq for RecordFingerprint {
 
 impl RecordFingerprint {
     /// Equals every leader epoch. Marks the records of a mirror that other ranges have read from the original topic
-    /// (trace M3).
+    /// (trace M6).
     pub const ANY_EPOCH: i32 = i32::MIN;
 
     /// `parts` are the key and the payload of the record.

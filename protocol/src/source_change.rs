@@ -10,14 +10,16 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Offset, SourceId, TopicId};
-use crate::position::{OffsetVector, PartitionPosition, PartitionPositions};
+use crate::mutations::{Mutation, enabled};
+use crate::position::{OffsetVector, PartitionPosition, PartitionPositions, RecordFingerprint};
 use crate::range::RangeId;
 use crate::time::Timestamp;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SourceChange {
     /// The sources are read up to the activation offsets, or up to `until` where that is further.
-    Stop { sources: BTreeSet<SourceId>, until: OffsetVector },
+    /// The topics of those in `unreachable` did not answer, so nothing is known about their last records.
+    Stop { sources: BTreeSet<SourceId>, until: OffsetVector, unreachable: BTreeSet<SourceId> },
     /// Stopped sources are read again.
     Resume(BTreeMap<SourceId, Resumption>),
     /// The stored past of sources that the definitions no longer have may be deleted.
@@ -93,6 +95,13 @@ impl PartitionBinding {
     #[must_use]
     pub fn kafka_offset(self, next: Offset) -> Offset {
         next.max(self.first).saturating_add_signed(-self.shift)
+    }
+
+    /// The leader epoch that counts for the record at `offset`, to which its topic gives `in_topic` (trace M6).
+    #[must_use]
+    pub fn leader_epoch(self, offset: Offset, in_topic: i32) -> i32 {
+        let is_foreign = offset < self.foreign_before && !enabled(Mutation::M6ComparesEpochs);
+        if is_foreign { RecordFingerprint::ANY_EPOCH } else { in_topic }
     }
 
     /// The offset of a record that Kafka has at `kafka_offset`. Also maps the end of the partition.

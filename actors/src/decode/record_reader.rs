@@ -24,13 +24,16 @@ pub(super) struct RecordReader {
     /// Whether the records come from a log rather than files. Only then can the `undated` policy reject a record
     /// without a timestamp.
     pub(super) reads_log: bool,
+    /// See [`SourcePlan::skips_replays_before`].
+    skips_replays_before: Offset,
 }
 
 impl RecordReader {
     pub(super) fn new(plan: Arc<Plan>, partition: PartitionId) -> Self {
         let extractor = FieldExtractor::new(source_of(&plan, partition), partition);
         let before_images = BeforeImages::new(source_of(&plan, partition), partition);
-        Self { plan, partition, extractor, before_images, format_offsets: 0..0, reads_log: false }
+        let skips_replays_before = source_of(&plan, partition).skips_replays_before(partition);
+        Self { plan, partition, extractor, before_images, format_offsets: 0..0, reads_log: false, skips_replays_before }
     }
 
     pub(super) fn switch(&mut self, plan: Arc<Plan>) {
@@ -47,6 +50,10 @@ impl RecordReader {
     #[inline]
     pub(super) fn check_envelope(&self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
         let payload = record.payload.ok_or(RecordOutcome::Tombstone)?;
+        // Of the records of events, only a replayed dead letter has this header.
+        if record.offset < self.skips_replays_before && record.headers.first_timestamp().is_some() {
+            return Err(RecordOutcome::Tombstone);
+        }
         // `Timestamp::MAX` marks a record without a timestamp.
         if record.log_timestamp == Timestamp::MAX
             && self.reads_log

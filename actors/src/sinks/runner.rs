@@ -136,15 +136,17 @@ impl SinkRunner {
         &self.evaluator.sink
     }
 
-    /// Switches to new definitions. Waiting records go to the new destination if the sink still has the same `slots`
-    /// (the columns of a record), model and kind of delivery. Otherwise they are evaluated again.
+    /// Switches to new definitions. Waiting records go to the new destination if the sink still has the same source,
+    /// `slots` (the columns of a record), model and kind of delivery. Otherwise they are evaluated again.
     pub(super) fn redefine(&mut self, evaluator: Arc<SinkEvaluator>) {
-        let shape =
-            |sink: &SinkPlan| (sink.slots.clone(), sink.model.clone(), sink.is_transactional(), sink.is_cache());
+        let shape = |sink: &SinkPlan| {
+            (sink.source, sink.slots.clone(), sink.model.clone(), sink.is_transactional(), sink.is_cache())
+        };
         if shape(self.sink()) != shape(&evaluator.sink) {
             // Only records from the event log can be evaluated again. Logged reads are lost.
             let lost = if self.sink().follows_log() { 0 } else { self.outbox.counts().waiting };
             self.restart();
+            self.fetches.retain(|partition, _| partition.source() == evaluator.sink.source);
             self.outbox.count_dropped(lost);
         }
 

@@ -153,14 +153,28 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         }),
         "Sinks/ListSinks" | "Admin/GetFeatureHealth" => plain(CallAudience::Roles(&[Read, Operate])),
         "Admin/Apply" => inspected(DEFINE, |message| {
-            let v1::ApplyRequest { file, definitions, files, variables, only, dry_run, cancel, remove_sources, .. } =
-                Message::decode(message)?;
+            let v1::ApplyRequest {
+                file,
+                definitions,
+                files,
+                variables,
+                only,
+                dry_run,
+                cancel,
+                remove_sources,
+                replace_sources,
+                ..
+            } = Message::decode(message)?;
             // The audit line identifies the applied definitions by a hash of their text and variables.
             let values = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
             let text = if files.is_empty() { definitions } else { files.into_iter().map(|file| file.text).collect() };
             let hash = format!("sha256 {}", hex::encode(sha256((text + &values.collect::<String>()).as_bytes())));
             let removal = (&*format!("remove {}", remove_sources.join(",")), !remove_sources.is_empty());
-            about(marked(&file, &[(&hash, !cancel), ("only", only), removal, ("dry run", dry_run), ("cancel", cancel)]))
+            let replacement = (&*format!("replace {}", replace_sources.join(",")), !replace_sources.is_empty());
+            about(marked(
+                &file,
+                &[(&hash, !cancel), ("only", only), removal, replacement, ("dry run", dry_run), ("cancel", cancel)],
+            ))
         }),
         "Admin/Import" => inspected(DEFINE, |message| {
             let v1::ImportRequest { source, dry_run, .. } = Message::decode(message)?;

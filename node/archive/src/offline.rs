@@ -119,11 +119,11 @@ impl HistoryReader {
         self.runtime.block_on(file.fetch(&*self.store))
     }
 
-    /// How far the history of the newest source of each name is complete; empty if no node has recorded that.
+    /// How far the history of each source is complete; empty if no node has recorded that.
     pub fn coverage(&self) -> anyhow::Result<HistoryCoverage> {
         let mut coverage: HistoryCoverage = self.record(ObjectKey::HistoryCoverage)?.unwrap_or_default();
-        // Later sources come last, and so replace the earlier ones of their name.
-        for source in self.served_plan()?.into_iter().flat_map(|plan| &plan.sources) {
+        let Some(sources) = self.served_plan()?.map(|plan| &plan.sources) else { return Ok(coverage) };
+        for (_, source) in sources.with_ids().filter(|(id, source)| sources.id_of(&source.name) == Some(*id)) {
             coverage.rename(source.stored_name(), &source.name);
         }
         Ok(coverage)

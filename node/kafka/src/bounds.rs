@@ -1,5 +1,6 @@
 //! Fetches the earliest and end offsets of partitions.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use featuregrid_base::log::{LogError, PartitionBounds};
@@ -62,22 +63,25 @@ pub(super) fn ends(
         return Ok(OffsetVector::default());
     }
 
+    let wanted = BTreeSet::from_iter(partitions);
     let fetch = || -> Result<OffsetVector, KafkaError> {
         let mut request = TopicPartitionList::with_capacity(partitions.len());
-        for partition in partitions {
+        for (topic, number) in BTreeSet::from_iter(partitions.iter().map(|it| (topics.name(*it), it.number()))) {
             // Kafka's "latest" marker takes the place of a timestamp.
-            request.add_partition_offset(topics.name(*partition), partition.number() as i32, rdkafka::Offset::End)?;
+            request.add_partition_offset(topic, number as i32, rdkafka::Offset::End)?;
         }
 
         let found = client.offsets_for_times(request, REQUEST_TIMEOUT)?;
         let mut ends = OffsetVector::default();
         for element in found.elements() {
             element.error()?;
-            let partition = topics.partition(element.topic().as_bytes(), element.partition());
-            let (Some(partition), rdkafka::Offset::Offset(end)) = (partition, element.offset()) else {
+            let rdkafka::Offset::Offset(end) = element.offset() else {
                 return Err(KafkaError::OffsetFetch(RDKafkaErrorCode::NoOffset));
             };
-            ends.0.insert(partition, topics.end(partition, end.max(0) as Offset));
+            let named = topics.partitions(element.topic().as_bytes(), element.partition());
+            for partition in named.filter(|partition| wanted.contains(partition)) {
+                ends.0.insert(partition, topics.end(partition, end.max(0) as Offset));
+            }
         }
         Ok(ends)
     };

@@ -24,7 +24,6 @@ use featuregrid_actors::feed::PartitionCursor;
 use featuregrid_base::log::{LastRecords, LogConsumer, LogError, LogEvent};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
-use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::source_change::PartitionBinding;
 use featuregrid_protocol::time::Timestamp;
 use rdkafka::consumer::Consumer;
@@ -74,7 +73,6 @@ impl KafkaConsumer {
         cluster: &KafkaCluster,
         topics: &SourceTopics,
         identities: BTreeMap<SourceId, TopicId>,
-        from: &[(PartitionId, Offset)],
     ) -> Result<Self, LogError> {
         let waker = Arc::default();
         let client = Arc::new(cluster.reading_client(Arc::clone(&waker)).map_err(not_created)?);
@@ -92,7 +90,6 @@ impl KafkaConsumer {
             polled_at: Instant::now(),
         };
         consumer.expect_bound_ids();
-        consumer.assign(from)?;
         Ok(consumer)
     }
 
@@ -300,16 +297,18 @@ impl PollHandler for PollState<'_, '_> {
         }
 
         let Some(TopicIdChange { topic, is: new_id }) = identity::parse_id_change(text) else { return };
-        let Some(source) = self.bound.source(topic) else { return };
-        let Some(old_id) = self.identities.get(&source).filter(|old_id| **old_id != new_id) else { return };
-        for (partition, fetch) in self.fetches.iter_mut().filter(|(partition, _)| partition.source() == source) {
-            fetch.halt(LogError::recreated(topic, *partition, *old_id, new_id));
+        for (partition, fetch) in self.fetches.iter_mut().filter(|(partition, _)| self.bound.name(**partition) == topic)
+        {
+            if let Some(old_id) = self.identities.get(&partition.source()).copied().filter(|id| *id != new_id) {
+                fetch.halt(LogError::recreated(topic, *partition, old_id, new_id));
+            }
         }
     }
 
     fn on_message(&mut self, topic: &CStr, number: i32, found: Result<KafkaMessage<'_>, NoMessage<'_>>) {
-        let Some(partition) = self.bound.partition(topic.to_bytes(), number) else {
-            // These concern the consumer group, which reading does not need.
+        let mut named = self.bound.partitions(topic.to_bytes(), number);
+        let Some(partition) = named.find(|partition| self.fetches.contains_key(partition)) else {
+            // These concern partitions that were left, or the consumer group, which reading does not need.
             tracing::debug!(error = ?found.err(), "librdkafka");
             return;
         };
@@ -381,7 +380,6 @@ fn record<'m>(message: &'m KafkaMessage<'_>, binding: PartitionBinding) -> RawRe
     let KafkaMessage { offset, payload, admit, key, .. } = *message;
     let headers = RecordHeaders::new(&message.headers);
     let offset = binding.offset(offset as Offset);
-    let is_foreign = offset < binding.foreign_before;
     RawRecord {
         offset,
         log_timestamp,
@@ -389,6 +387,6 @@ fn record<'m>(message: &'m KafkaMessage<'_>, binding: PartitionBinding) -> RawRe
         payload,
         key,
         headers,
-        leader_epoch: Some(if is_foreign { RecordFingerprint::ANY_EPOCH } else { message.leader_epoch() }),
+        leader_epoch: Some(binding.leader_epoch(offset, message.leader_epoch())),
     }
 }

@@ -66,6 +66,10 @@ impl ConsumerGroup {
             for (partition, offset) in &next.0 {
                 let topic = topics.name(*partition);
                 let number = partition.number() as i32;
+                // A successor comes after its predecessor, whose offsets count until the switch.
+                if offsets.find_partition(topic, number).is_some() {
+                    continue;
+                }
                 let offset = topics.binding(*partition).kafka_offset(*offset);
                 offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(offset as i64))?;
                 if let Some(mut element) = offsets.find_partition(topic, number) {

@@ -16,6 +16,7 @@ mod fetch;
 mod topic_config;
 mod group;
 mod identity;
+mod lanes;
 mod native;
 mod producer;
 mod consumer;
@@ -27,7 +28,7 @@ mod whole_topic;
 mod topic;
 mod waker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -46,9 +47,9 @@ use rdkafka::consumer::Consumer;
 pub use self::append::DeadLetterRecord;
 use self::client::{ConsumerClient, not_created};
 pub use self::cluster::KafkaCluster;
-use self::consumer::KafkaConsumer;
 use self::group::ConsumerGroup;
 pub use self::group::GroupName;
+use self::lanes::ConsumerLanes;
 use self::native::DescribedTopic;
 use self::producer::KafkaProducer;
 pub use self::settings::HIDDEN;
@@ -192,6 +193,13 @@ impl KafkaLog {
 impl EventLog for KafkaLog {
     fn follow(&self, plan: &Plan) -> Result<(), LogError> {
         self.topics.follow(plan);
+        // A successor has the first topic of its predecessor, whose id is part of the ids that sinks send.
+        let mut identities = self.identities.lock();
+        for (source, _) in plan.sources.followed().filter(|(_, source)| !source.has_segments()) {
+            if let Some(id) = plan.sources.sharing_log(source).find_map(|earlier| identities.get(&earlier).copied()) {
+                identities.entry(source).or_insert(id);
+            }
+        }
         Ok(())
     }
 
@@ -206,7 +214,7 @@ impl EventLog for KafkaLog {
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let topics = self.topics.current();
-        let names: Vec<&str> = topics.iter().map(|(_, name)| name).collect();
+        let names = Vec::from_iter(BTreeSet::from_iter(topics.iter().map(|(_, name)| name)));
         // librdkafka's mock cluster answers no admin requests.
         if names.is_empty() || self.cluster.is_mock {
             return Ok(Vec::new());
@@ -286,7 +294,7 @@ impl EventLog for KafkaLog {
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
         let identities = self.identities.lock().clone();
-        Ok(Box::new(KafkaConsumer::open(&self.cluster, &self.topics, identities, from)?))
+        Ok(Box::new(ConsumerLanes::open(&self.cluster, &self.topics, identities, from)?))
     }
 
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {

@@ -24,7 +24,7 @@ struct SharedTopics {
     denials: Mutex<BTreeMap<SourceId, Weak<()>>>,
 }
 
-/// The topics under one plan. No two sources share a topic.
+/// The topics under one plan. Only a source and its successor can share a topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BoundTopics {
     /// The index of that plan.
@@ -128,13 +128,10 @@ impl BoundTopics {
         self.of_source(partition.source()).unwrap_or("(no topic)")
     }
 
-    pub(super) fn partition(&self, topic: &[u8], number: i32) -> Option<PartitionId> {
-        let (source, _) = self.iter().find(|(_, name)| name.as_bytes() == topic)?;
-        PartitionId::of(source, u32::try_from(number).ok()?)
-    }
-
-    pub(super) fn source(&self, topic: &str) -> Option<SourceId> {
-        self.iter().find(|(_, name)| *name == topic).map(|(source, _)| source)
+    /// A partition of Kafka, as that of each source which reads it.
+    pub(super) fn partitions(&self, topic: &[u8], number: i32) -> impl Iterator<Item = PartitionId> {
+        let sources = self.iter().filter(move |(_, name)| name.as_bytes() == topic);
+        sources.filter_map(move |(source, _)| PartitionId::of(source, u32::try_from(number).ok()?))
     }
 
     pub(super) fn names(&self) -> String {

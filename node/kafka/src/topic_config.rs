@@ -1,6 +1,6 @@
 //! Fetches the configuration of topics, and runs the checks on it at startup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
@@ -107,11 +107,14 @@ async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> Result<Vec<Topic
     }
 
     let admin = cluster.admin_client().map_err(classify)?;
-    let topics: Vec<ResourceSpecifier<'_>> = topics.into_iter().map(ResourceSpecifier::Topic).collect();
+    // librdkafka refuses a request that names a topic twice, and returns results in request order.
+    let distinct = BTreeSet::from_iter(topics.iter().copied());
+    let resources = Vec::from_iter(distinct.iter().copied().map(ResourceSpecifier::Topic));
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
-    // librdkafka returns results in request order.
-    let answers = admin.describe_configs(&topics, &options).await.map_err(classify)?;
-    Ok(answers.into_iter().map(|answer| answer.map(settings).map_err(ClassifiedError::refused)).collect())
+    let answers = admin.describe_configs(&resources, &options).await.map_err(classify)?;
+    let results = answers.into_iter().map(|answer| answer.map(settings).map_err(ClassifiedError::refused));
+    let by_topic = BTreeMap::from_iter(distinct.into_iter().zip(results));
+    Ok(topics.iter().map_while(|topic| by_topic.get(topic).cloned()).collect())
 }
 
 fn classify(error: KafkaError) -> ClassifiedError {

@@ -15,6 +15,7 @@ mod local_topics;
 mod new_sources;
 mod past;
 mod planner;
+mod replacement;
 mod seam;
 
 use std::sync::Arc;

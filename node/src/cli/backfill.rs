@@ -42,7 +42,7 @@ const BAR_WIDTH: u64 = 24;
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ChangeArguments {
     /// Read no past events: new features begin empty.
-    #[arg(long, conflicts_with_all = ["rebuild", "refill", "allow_gap"])]
+    #[arg(long, conflicts_with_all = ["rebuild", "refill", "allow_gap", "replace"])]
     pub(super) from_now: bool,
     /// Views to compute again from past events, with commas.
     #[arg(long, value_name = "VIEW", value_delimiter = ',')]
@@ -56,6 +56,9 @@ pub(super) struct ChangeArguments {
     /// Sources of events to remove, with commas. The definitions must omit them and their views.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) remove_source: Vec<String>,
+    /// Sources of events to read again from their topics, with commas. Any of their keys may change.
+    #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
+    pub(super) replace: Vec<String>,
 }
 
 impl ChangeArguments {
@@ -75,8 +78,15 @@ impl ChangeArguments {
         if !self.remove_source.is_empty() {
             level.require(FormatLevel::SOURCE_CHANGES, "--remove-source")?;
         }
+        if !self.replace.is_empty() {
+            level.require(FormatLevel::SOURCE_CHANGES, "--replace")?;
+        }
 
-        let request = ApplyRequest { remove_sources: self.remove_source.clone(), ..definitions.request() };
+        let request = ApplyRequest {
+            remove_sources: self.remove_source.clone(),
+            replace_sources: self.replace.clone(),
+            ..definitions.request()
+        };
         // Compile locally, because a node of an earlier release would report errors with line numbers of the merged
         // text.
         if level < FormatLevel::DEFINITION_FOLDERS && !request.files.is_empty() {

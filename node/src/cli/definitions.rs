@@ -87,7 +87,7 @@ pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)
     served(address).await.map(|served| (served.plan, served.level))
 }
 
-async fn served(address: &str) -> anyhow::Result<ServedDefinitions> {
+pub(super) async fn served(address: &str) -> anyhow::Result<ServedDefinitions> {
     let mut client = client::admin(address, Duration::ZERO).await?;
     ServedDefinitions::fetch(&mut client).await.map_err(|error| error.context(address.to_owned()))
 }

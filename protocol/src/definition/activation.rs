@@ -101,6 +101,7 @@ pub(super) fn next_plan_with(
     if let ControlChange::Sources { change, .. } = &entry.change {
         source_changes::apply(&mut plan, change, at);
     }
+    source_changes::settle_successors(&mut plan, at);
     source_changes::end_removed(&mut plan, at);
     remember_earlier_rules(&mut plan, previous, at);
     remember_unflagged_rows(&mut plan, previous, level, at);

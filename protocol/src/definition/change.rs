@@ -111,11 +111,19 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     for source in new.sources.event_sources().filter(|source| !source.past.is_pending) {
         match old.sources.iter().find(|before| before.name == source.name && !before.past.is_pending) {
             None => found.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::FromEarliest),
+            Some(before) if before.stored_name() != source.stored_name() => {
+                found.add(
+                    ChangeKind::Changed,
+                    format!("source {} (replaced)", source.name),
+                    ChangeEffect::FromEarliest,
+                );
+            }
             Some(before) => found.source(before, source),
         }
     }
-    for (before, now) in old.sources.iter().zip(&new.sources) {
-        if !before.has_segments() && !before.past.is_pending && now.past.is_pending {
+    for ((id, before), now) in old.sources.with_ids().zip(&new.sources) {
+        let is_absent = now.past.is_pending && !new.sources.has_replaced(id);
+        if !before.has_segments() && !before.past.is_pending && is_absent {
             found.add(ChangeKind::Removed, format!("source {}", before.name), ChangeEffect::StateDeleted);
         }
     }
@@ -249,7 +257,7 @@ impl ChangeCollector {
 
     fn derived_sources(&mut self, old: &Plan, new: &Plan) {
         let [old_ids, new_ids] = [old, new].map(|plan| plan.derivations().derived_sources());
-        for id in old_ids.iter().filter(|id| !new_ids.contains(id)) {
+        for id in old_ids.iter().filter(|id| !new_ids.contains(id) && !new.sources.has_replaced(**id)) {
             let name = &old.sources[*id].name;
             self.add(ChangeKind::Removed, format!("source {name}"), ChangeEffect::StateDeleted);
         }
@@ -257,7 +265,9 @@ impl ChangeCollector {
         for (id, now) in new_ids.into_iter().filter_map(|id| Some((id, new.sources.derived(id)?))) {
             let source = &new.sources[id];
             let Some(before) = old.sources.derived(id).filter(|_| old_ids.contains(&id)) else {
-                self.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::Fill);
+                let is_successor = source.predecessor().is_some_and(|replaced| old_ids.contains(&replaced));
+                let kind = if is_successor { ChangeKind::Changed } else { ChangeKind::Added };
+                self.add(kind, format!("source {}", source.name), ChangeEffect::Fill);
                 continue;
             };
             if before.every != now.every {
@@ -360,7 +370,7 @@ impl ChangeCollector {
             match old.sink(&sink.name) {
                 None => self.add(ChangeKind::Added, subject, ChangeEffect::FromActivation),
                 // The sink cannot resume from its earlier log positions.
-                Some(before) if !sink.continues(before) => {
+                Some(before) if !sink.continues(before, &new.sources) => {
                     self.add(ChangeKind::Changed, subject, ChangeEffect::FromActivation)
                 }
                 Some(before) if declared_sink(before) != declared_sink(sink) => {

@@ -4,7 +4,7 @@
 //! - `constant` parses numbers, and `wide` finds the expressions that need 38 digits.
 //! - `canonical` computes stable ids, and `planning` and `ladder` lay out the state of each view.
 //! - `derived_source` orders the derived sources, and `lookups` resolves each of them.
-//! - `source_ids` numbers the sources, and `unchanged` rejects changes of immutable settings.
+//! - `source_ids` numbers the sources, `successors` replaces some, and `unchanged` rejects changes of immutable settings.
 //! - `row_key` has the rules for sources with changing rows, and `record_keys` finds the key fields for erasures.
 //!
 //! A source's id is its index in `sources`, and never changes. A source that is not served, because it was removed or
@@ -26,6 +26,7 @@ mod sequence;
 mod service;
 mod sink;
 mod source_ids;
+mod successors;
 mod table;
 mod unchanged;
 mod view;
@@ -56,7 +57,7 @@ pub(super) fn plan(
     errors: &mut ErrorCollector,
 ) -> Option<Plan> {
     // `sources`, `fields` and later `source_plans` are all indexed by source id, which is called `at` as an index.
-    let sources = source_ids::sources_by_id(draft, previous, errors);
+    let sources = source_ids::sources_by_id(draft, previous, backfill, errors);
     let mut fields: Vec<FieldResolver<'_>> = sources
         .iter()
         .map(|source| FieldResolver::new(source.and_then(|source| source.fields.as_deref()), errors))
@@ -120,6 +121,7 @@ fn complete_sources(plans: Vec<Option<SourcePlan>>, origin: table::PlanOrigin<'_
         };
         if let Some(previous) = origin.previous.filter(|previous| previous.source(id).is_none() && !id.is_reserved()) {
             source_ids::name_stored_objects(&mut source, previous, origin.index);
+            successors::link(&mut source, previous);
         }
         sources.push(source);
     }

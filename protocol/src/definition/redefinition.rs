@@ -25,8 +25,9 @@ pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
         let now = new.reads().readable_index(before.name()).map(|view| new.reads().readable(view));
         let new_meanings: BTreeMap<&str, String> =
             now.iter().flat_map(|now| now.results().zip(meanings(new, *now))).collect();
+        let is_replaced = old.views.get(view).is_some_and(|view| new.sources.has_replaced(view.source));
         for (result, (name, meaning)) in before.results().zip(meanings(old, before)).enumerate() {
-            if new_meanings.get(name) != Some(&meaning) {
+            if is_replaced || new_meanings.get(name) != Some(&meaning) {
                 found.insert(ServiceResult { view, result });
             }
         }

@@ -23,10 +23,11 @@ pub(super) fn check(
     let at = declared().next().map_or(TextLocation::START, |source| source.name.at);
 
     for (before, after) in served.sources.iter().zip(&plan.sources) {
-        if before.has_segments() || before.past.is_pending || !after.past.is_pending {
+        let name = &before.name;
+        let is_replaced = || plan.sources.id_of(name).is_some_and(|id| !plan.sources[id].past.is_pending);
+        if before.has_segments() || before.past.is_pending || !after.past.is_pending || is_replaced() {
             continue;
         }
-        let name = &before.name;
         if named.contains(name) {
             errors.require_level(FormatLevel::SOURCE_CHANGES, at, "removing a source");
             continue;

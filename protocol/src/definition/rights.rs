@@ -107,8 +107,9 @@ impl ChangeRights<'_> {
     /// with the same record layout (`slots`) needs no such right.
     fn check_sink_source(self, served: &Plan, target: &Plan, sink: &SinkPlan) -> Result<(), String> {
         let source = &target.sources[sink.source].name;
-        let is_unchanged =
-            served.sink(&sink.name).is_some_and(|before| before.continues(sink) && before.slots == sink.slots);
+        let is_unchanged = served
+            .sink(&sink.name)
+            .is_some_and(|before| sink.continues(before, &target.sources) && before.slots == sink.slots);
         if sink.inputs.is_empty() || is_unchanged {
             return Ok(());
         }

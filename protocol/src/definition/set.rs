@@ -10,6 +10,7 @@ use thiserror::Error;
 
 use super::entry::EntryCompiler;
 use super::merge::{DefinitionFile, MergedFiles};
+use super::objects::ObjectReference;
 use super::owned::{self, CLUSTER_FILE};
 use super::variables::VariableValues;
 use super::{objects, running};
@@ -20,7 +21,7 @@ use crate::diagnostics::suggest;
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::limits::DEFINITIONS_BYTES_MAX;
-use crate::plan::Plan;
+use crate::plan::{ObjectKind, Plan};
 use crate::yaml::{self, YamlNode};
 
 /// Submitted definitions, merged into the single text that a cluster stores. Plans are always compiled from that text.
@@ -208,6 +209,37 @@ impl DefinitionSet {
     ) -> Result<Plan, DefinitionErrors> {
         let compiler = EntryCompiler { backfill: Some(request), ..self.proposal(served, level) };
         super::backfill_target(request, served, compiler.index, || self.compile(compiler))
+    }
+
+    /// The least part of `candidates` that must be replaced, beside the sources that `request` names, for the set to
+    /// compile. Empty if it compiles as it is, or if no replacement helps.
+    #[must_use]
+    pub fn needed_replacements(
+        &self,
+        request: &BackfillRequest,
+        served: &Plan,
+        level: FormatLevel,
+        candidates: impl Iterator<Item = String>,
+    ) -> BTreeSet<String> {
+        let compiles = |further: &BTreeSet<String>| {
+            let request = BackfillRequest { replace: &request.replace | further, ..request.clone() };
+            self.plan_backfill(&request, served, level).is_ok()
+        };
+        if compiles(&BTreeSet::new()) {
+            return BTreeSet::new();
+        }
+
+        let root = objects::tree(&self.text);
+        let is_declared =
+            |name: &String| objects::find(&root, ObjectReference { kind: ObjectKind::Source, name }).is_some();
+        let mut needed = BTreeSet::from_iter(candidates.filter(is_declared));
+        for name in needed.clone() {
+            needed.remove(&name);
+            if !compiles(&needed) {
+                needed.insert(name);
+            }
+        }
+        if compiles(&needed) { needed } else { BTreeSet::new() }
     }
 
     fn proposal<'p>(&'p self, served: &'p Plan, level: FormatLevel) -> EntryCompiler<'p> {

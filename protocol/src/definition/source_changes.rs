@@ -1,19 +1,20 @@
-//! Applies to a plan what a control entry does to the streams of its sources: it ends removed ones, and stops, resumes
-//! or purges others (`docs/internals/protocols.md`, section M).
+//! Applies to a plan what a control entry does to the streams of its sources: it ends removed and replaced ones, and
+//! stops, resumes or purges others (`docs/internals/protocols.md`, section M).
 
 use std::collections::BTreeSet;
 
 use crate::ids::{ControlIndex, PartitionId, SourceId};
-use crate::plan::{CoverageStart, Plan, SourceGap, SourcePlan, StreamState, TopicBinding};
+use crate::plan::{CoverageStart, Plan, SourceGap, SourcePlan, SourceTakeover, StreamState, TopicBinding};
 use crate::position::{ActivationPoint, OffsetVector, PartitionPosition};
 use crate::source_change::{Continuation, Resumption, SourceChange};
 use crate::time::Timestamp;
 
 pub(super) fn apply(plan: &mut Plan, change: &SourceChange, at: &ActivationPoint) {
     match change {
-        SourceChange::Stop { sources, until } => {
+        SourceChange::Stop { sources, until, unreachable } => {
             for source in sources {
                 stop(&mut plan.sources[*source], *source, at, until);
+                plan.sources[*source].stream_mut().has_unknown_end |= unreachable.contains(source);
             }
         }
         SourceChange::Resume(sources) => {
@@ -23,10 +24,7 @@ pub(super) fn apply(plan: &mut Plan, change: &SourceChange, at: &ActivationPoint
         }
         SourceChange::Purge(sources) => {
             for source in sources {
-                end(plan, *source, at);
-                let purged = &mut plan.sources[*source];
-                purged.stream_mut().state = StreamState::Purged;
-                purged.past.import = None;
+                purge(plan, *source, at);
             }
         }
     }
@@ -43,6 +41,43 @@ pub(super) fn end_removed(plan: &mut Plan, at: &ActivationPoint) {
             end(plan, id, at);
         }
     }
+}
+
+/// Records where the sources that follow earlier ones begin to serve. A successor whose backfill has ended without a
+/// switch is purged, because it has only copies of what its predecessor has.
+pub(super) fn settle_successors(plan: &mut Plan, at: &ActivationPoint) {
+    for id in plan.sources.ids() {
+        let source = &plan.sources[id];
+        if !source.awaits_takeover() || source.has_ended() {
+            continue;
+        }
+
+        let is_being_added = plan.backfill().is_some_and(|backfill| !backfill.target.sources[id].past.is_pending);
+        if !source.past.is_pending {
+            take_over(plan, id, at);
+        } else if source.predecessor().is_some() && !is_being_added {
+            purge(plan, id, at);
+        }
+    }
+}
+
+fn take_over(plan: &mut Plan, id: SourceId, at: &ActivationPoint) {
+    // The predecessor may have read further.
+    let mut offsets = at.offsets.clone();
+    plan.sources.follow_replacements(id, &mut offsets);
+    let earlier_replays = of_source(offsets, id).0.into_iter().map(|(partition, next)| (partition.number(), next));
+
+    let takeover = SourceTakeover { index: plan.index, earlier_replays: earlier_replays.collect() };
+    if let Some(succession) = &mut plan.sources[id].stream_mut().succession {
+        succession.takeover = Some(takeover);
+    }
+}
+
+fn purge(plan: &mut Plan, id: SourceId, at: &ActivationPoint) {
+    end(plan, id, at);
+    let purged = &mut plan.sources[id];
+    purged.stream_mut().state = StreamState::Purged;
+    purged.past.import = None;
 }
 
 /// Fixes the source's partitions at their last offsets. All ranges skip there, so that their snapshots stay comparable
@@ -112,6 +147,7 @@ fn resume(plan: &mut Plan, id: SourceId, resumption: &Resumption, at: &Activatio
     }
 
     stream.state = StreamState::Open;
+    stream.has_unknown_end = false;
     stream.binding = Some(TopicBinding { topic, id: topic_id, resumed: Some(index), partitions });
     if newest_lost.is_some() {
         let newest = gap.newest;

@@ -181,8 +181,9 @@ impl SinkPlan {
 
     /// Whether this sink can resume from the log positions that `earlier` has reached.
     #[must_use]
-    pub fn continues(&self, earlier: &Self) -> bool {
-        (&self.name, self.source, &self.entity) == (&earlier.name, earlier.source, &earlier.entity)
+    pub fn continues(&self, earlier: &Self, sources: &super::SourceList) -> bool {
+        (&self.name, &self.entity) == (&earlier.name, &earlier.entity)
+            && (self.source == earlier.source || sources.continues(self.source, earlier.source))
             && self.follows_log() == earlier.follows_log()
     }
 }

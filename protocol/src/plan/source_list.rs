@@ -50,11 +50,11 @@ impl SourceList {
         self.with_ids().filter(|(_, source)| !source.is_purged())
     }
 
-    /// The newest source of this name. All earlier ones have ended.
+    /// The source of this name that is in force. If none is, the newest one, preferably with its stored objects.
     #[must_use]
     pub fn id_of(&self, name: &str) -> Option<SourceId> {
-        // The cast is safe, because the compiler limits the number of sources.
-        self.iter().rposition(|source| source.name == name).map(|at| SourceId(at as u16)).filter(|id| !id.is_reserved())
+        let named = self.with_ids().filter(|(id, source)| source.name == name && !id.is_reserved());
+        named.max_by_key(|(_, source)| (!source.past.is_pending, !source.is_purged())).map(|(id, _)| id)
     }
 
     /// The source to which a folder in the object store belongs.
@@ -63,7 +63,7 @@ impl SourceList {
         self.with_ids().find(|(_, source)| source.stored_name() == stored_name).map(|(id, _)| id)
     }
 
-    /// The [`SourcePlan::stored_name`] of the newest source of this name, or else the name itself.
+    /// The [`SourcePlan::stored_name`] of the source of this name, or else the name itself.
     #[must_use]
     pub fn stored_name<'a>(&'a self, name: &'a str) -> &'a str {
         self.id_of(name).map_or(name, |id| self.0[id].stored_name())

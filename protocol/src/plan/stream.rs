@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Plan, SourcePlan};
+use super::{Plan, SourcePlan, SourceSuccession};
 use crate::ids::{ControlIndex, Offset, PartitionId, TopicId};
 use crate::manifest::Manifest;
 use crate::position::{OffsetVector, PartitionPosition, PartitionPositions};
@@ -20,6 +20,8 @@ pub struct SourceStream {
     pub state: StreamState,
     /// `None` for a source that has never been stopped, which reads its declared topic with the offsets of Kafka.
     pub binding: Option<TopicBinding>,
+    /// Whether the source is stopped, and its topic did not answer then.
+    pub has_unknown_end: bool,
     /// The positions to which the ranges skip, after a gap or the end of the source.
     pub skips: PartitionPositions,
     /// Oldest first.
@@ -32,6 +34,8 @@ pub struct SourceStream {
     pub stored_parent: Option<String>,
     /// See [`SourcePlan::topic_record`].
     pub topic_record: Option<String>,
+    /// Set if the source replaces another, or reads the topic of a removed one.
+    pub succession: Option<SourceSuccession>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,6 +114,12 @@ impl SourcePlan {
     #[must_use]
     pub fn bound_topic(&self) -> &str {
         self.stream().binding.as_ref().map_or(&self.topic, |binding| &binding.topic)
+    }
+
+    /// How the offsets of one of its partitions map to those of Kafka.
+    #[must_use]
+    pub fn binding_of(&self, partition: PartitionId) -> PartitionBinding {
+        self.stream().binding.as_ref().map(|binding| binding.of(partition)).unwrap_or_default()
     }
 
     /// Whether the source reads a topic of this name, or has done so.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::ids::{ControlIndex, Epoch, NodeId, PartitionId};
+use crate::ids::{ControlIndex, Epoch, NodeId, Offset, PartitionId, SourceId};
 use crate::key::KeyHash;
 use crate::mutations::{Mutation, enabled};
 use crate::plan::Plan;
@@ -56,7 +56,28 @@ pub struct PositionTable(pub BTreeMap<RangeId, (PositionVersion, Arc<SinkPositio
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkPositions(pub BTreeMap<(String, ControlIndex), PositionTable>);
 
+impl SinkPosition {
+    /// This position for a sink of `source`. Cursors of another source are those of a replaced one with the same
+    /// offsets. Their event times are dropped, because the replacement may have changed how times are read.
+    #[must_use]
+    pub fn in_source(self: &Arc<Self>, source: SourceId) -> Arc<Self> {
+        if self.cursors.keys().all(|partition| partition.source() == source) {
+            return Arc::clone(self);
+        }
+        let moved =
+            self.cursors.iter().map(|(partition, cursor)| (partition.in_source(source), LogCursor::start(cursor.next)));
+        Arc::new(Self { cursors: moved.collect(), ..Self::clone(self) })
+    }
+}
+
 impl PositionTable {
+    /// The offset up to which a range has delivered `partition`, if that is stored.
+    #[must_use]
+    pub fn delivered(&self, range: RangeId, partition: PartitionId) -> Option<Offset> {
+        let (_, position) = self.get(range)?;
+        position.in_source(partition.source()).cursors.get(&partition).map(|cursor| cursor.next)
+    }
+
     /// The position of a range, or else that of the range from which it was split (protocol H, rule 4 in
     /// docs/internals/protocols.md).
     #[must_use]

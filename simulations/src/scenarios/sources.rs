@@ -29,6 +29,12 @@ pub(super) const ALL: &[Scenario] = &[
         mutations: &[Mutation::M4LateSnapshot, Mutation::M5OldSnapshot],
         expand: late_snapshot,
     },
+    Scenario {
+        name: "m6_mirror_epochs",
+        about: "ranges reach the stop through a mirror, whose leader epochs differ from those that others have read",
+        mutations: &[Mutation::M6ComparesEpochs],
+        expand: mirror_epochs,
+    },
 ];
 
 fn mixed(seed: u64) -> RunPlan {
@@ -90,5 +96,17 @@ fn late_snapshot(seed: u64) -> RunPlan {
     draft.plan().cluster.snapshot_ms = 1_500;
     draft.write(8_000, None, WriteClass::Commit, ALWAYS, StoreRuleAction::DelayMs(700));
     draft.at(draft.jittered(8_700, "crash"), SimFaultKind::ShardCrash { node: 2 });
+    draft.finish()
+}
+
+fn mirror_epochs(seed: u64) -> RunPlan {
+    let mut draft = RunPlanBuilder::script("m6_mirror_epochs", seed, [0, 1, 2, 0], [0, 2]);
+    draft.plan().cluster.standbys = 2;
+    draft.plan().workload.leaps = 0;
+    draft.plan().workload.holes = 0;
+    // Node 1 misses the last records before the stop.
+    draft.to(7_500, 6_000, MessageClass::Frame, 1, NetRuleAction::Drop);
+    (0..2).for_each(|partition| draft.at(7_500, SimFaultKind::FetchStall { node: 1, partition, for_ms: 6_000 }));
+    draft.at(8_500, SimFaultKind::Mirror { node: 0 });
     draft.finish()
 }

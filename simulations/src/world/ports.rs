@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_actors::decode::DecodedChunk;
+use featuregrid_actors::decode::{DecodedChunk, RawRecord};
 use featuregrid_actors::feed::{FeedBundle, PartitionDecoder};
 use featuregrid_actors::ownership::OwnershipEffect;
 use featuregrid_actors::ports::{MonotonicTime, StoreRequest};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, Nonce, Offset, PartitionId};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
 
@@ -81,6 +82,7 @@ impl SimNodeContext<'_> {
     /// The earliest offset, if retention has deleted the next record.
     pub(super) fn fetch(
         &self,
+        plan: &Plan,
         decoder: &mut PartitionDecoder,
         schemas: &SimSchemas,
         until: Offset,
@@ -91,8 +93,15 @@ impl SimNodeContext<'_> {
             SimFetchResult::OutOfRange { earliest } => return Err(earliest),
             SimFetchResult::Records { records, next } => {
                 decoder.resume();
+                // Each topic has leader epochs of its own.
+                let source = &plan.sources[decoder.partition().source()];
+                let in_topic = source.resumed_at().map_or(0, |index| index.0 as i32);
+                let binding = source.binding_of(decoder.partition());
                 for record in records.iter().take_while(|record| record.offset < until) {
-                    decoder.record_with_schemas(&record.as_raw(), |needed| schemas.get(needed));
+                    let leader_epoch = Some(binding.leader_epoch(record.offset, in_topic));
+                    decoder.record_with_schemas(&RawRecord { leader_epoch, ..record.as_raw() }, |needed| {
+                        schemas.get(needed)
+                    });
                 }
                 decoder.advance_to(next.min(until));
                 decoder.cut();

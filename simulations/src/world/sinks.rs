@@ -73,9 +73,10 @@ impl SimWorld<'_, '_> {
             }
             SinkCommand::Fetch { ticket, partition, from, until } => {
                 let start = PartitionPosition { max: from.max, ..PartitionPosition::start(from.next) };
+                let plan = std::sync::Arc::clone(&node.history.as_ref()?.latest().plan);
                 let mut decoder = PartitionDecoder::new(node.history.clone()?, partition, start);
                 let mut chunks = Ok(Vec::new());
-                self.with_node(id, |_, context| chunks = context.fetch(&mut decoder, &SimSchemas::new(), until));
+                self.with_node(id, |_, context| chunks = context.fetch(&plan, &mut decoder, &SimSchemas::new(), until));
                 self.observer.mark(if chunks.is_ok() { "sink_fetches" } else { "sink_gaps" });
                 SinkReply::Fetched(ticket, chunks)
             }

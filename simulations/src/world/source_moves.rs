@@ -53,7 +53,7 @@ impl SimWorld<'_, '_> {
 
         let (Some(limits), Some(patience)) = (served.sources[SOURCE].stop_offsets(), patience) else {
             let until = OffsetVector(read.iter().map(|(partition, read)| (*partition, read.furthest().next)).collect());
-            return Some(SourceChange::Stop { sources: [SOURCE].into(), until });
+            return Some(SourceChange::Stop { sources: [SOURCE].into(), until, unreachable: [].into() });
         };
         if self.heap.now() < patience && !self.least_durable().covers(limits) {
             return None;

@@ -253,3 +253,22 @@ def test_cluster_moves_its_ranges_without_a_topic(servers, kafka):
     assert UNREADABLE in cluster[0].command("snapshot", "wait", *WAIT, check=False).stderr
     featuregrid("snapshot", "verify", "--store", store)
     assert [read(cluster[2], "paid", user=user) for user in ("u1", "u2")] == [0, 6]
+
+
+def test_erasure_completes_while_the_topic_of_changing_rows_is_denied(servers):
+    kafka = servers.kafka(MORE_PROPERTIES=ACCESS_RULES)
+    orders = Topic(kafka, name="orders")
+    rows = """sources:
+  orders: { kafka: { topic: orders }, format: json, row_key: [user], fields: { user: user }, event_timestamp: ts }
+feature_views: { ordered: { entity: user, source: orders, missing: empty, features: { n: { count: true, window: 1d } } } }
+"""
+    shop = TwoTopics(servers, kafka, rows)
+    node = shop.node(*HISTORY)
+    send(orders)
+    await_count(node, "ordered", 1)
+
+    with denied(orders):
+        erase(node, "u1")
+        assert [read(node, "ordered", user=user) for user in ("u1", "u2")] == [0, 1]
+    node.command("tables", "sync", "orders", "--compare", *WAIT)
+    assert [read(node, "ordered", user=user) for user in ("u1", "u2")] == [0, 1]

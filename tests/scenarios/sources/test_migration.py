@@ -170,3 +170,19 @@ def test_failover_to_a_mirror_that_is_behind_is_flagged(migration):
         assert "unmatched" in resume(node, "--all", "--allow-gap")
         migration.await_all_payments()
     assert all("partial_coverage" in it["flags"]["n"] for view in ("paid", "tiers") for it in migration.replies(view))
+
+
+def test_failover_is_flagged_although_the_mirror_has_all_that_the_nodes_have_read(migration):
+    node = migration.cluster[0]
+    migration.pay()
+    migration.await_mirror()
+    migration.await_all_payments()
+    migration.mirror.kill()
+    migration.old("kill")
+
+    node.command("sources", "stop", "--all")
+    migration.change_brokers()
+    assert "neither the nodes nor the mirror" in node.command("sources", "resume", "--all", check=False).stderr
+    assert node.json("sources", "resume", "payments", "--complete", "--dry-run")[0]["sources"][0]["gap_until"] is None
+    assert resume(node, "--all", "--allow-gap") <= {"mirror", "successor"}
+    assert all("partial_coverage" in it["flags"]["n"] for view in ("paid", "tiers") for it in migration.replies(view))

@@ -184,7 +184,10 @@ pub(super) fn precedes(reader: &RecordReader, erasure: &Erasure, event: &ParsedR
 }
 
 fn copies_until(source: &SourcePlan, partition: PartitionId, erasure: &Erasure) -> Option<Timestamp> {
-    erasure.reach.copies_until(partition.in_source(source.past.keys.log?))
+    // The erasure may be from the time of an earlier source of the topic.
+    let keys = &source.past.keys;
+    let earlier = keys.lineage.predecessors.iter().map(|(earlier, _)| *earlier);
+    [keys.log?].into_iter().chain(earlier).find_map(|log| erasure.reach.copies_until(partition.in_source(log)))
 }
 
 /// Builds the erasure filter of a partition. The filter checks the keys as they were declared at each erasure, and

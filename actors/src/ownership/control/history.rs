@@ -16,7 +16,7 @@ use std::sync::Arc;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::{EarlierFormat, Plan};
+use featuregrid_protocol::plan::{EarlierFormat, Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::shared::SharedList;
 
@@ -185,6 +185,29 @@ impl ActivationHistory {
     pub fn since(&self, first: ControlIndex) -> impl DoubleEndedIterator<Item = &PlanActivation> {
         let before = self.activations.partition_point(|activation| activation.index < first);
         self.activations.iter_from(before).map(|activation| &**activation)
+    }
+
+    /// The first entry under which the records of `partition` can trigger sinks: the takeover of its source, if that
+    /// has replaced another.
+    #[must_use]
+    pub fn first_with_triggers(&self, partition: PartitionId) -> ControlIndex {
+        self.latest().plan.source(partition.source()).and_then(SourcePlan::took_over_at).unwrap_or_default()
+    }
+
+    /// The history with which sinks read `partition` again. Records from before [`Self::first_with_triggers`] get the
+    /// plan of that entry, because the sinks of the replaced source may not have delivered them (trace M9).
+    #[must_use]
+    pub fn for_sinks(self: Arc<Self>, partition: PartitionId) -> Arc<Self> {
+        let first = self.first_with_triggers(partition);
+        if first == ControlIndex(0) {
+            return self;
+        }
+
+        let from_start = |activation: &PlanActivation| {
+            let at = if activation.index == first { OffsetVector::default() } else { activation.at.clone() };
+            Arc::new(PlanActivation { at, ..activation.clone() })
+        };
+        Arc::new(Self { activations: self.since(first).map(from_start).collect(), plans: self.plans.clone() })
     }
 
     /// The activation in force for the record at `offset`.

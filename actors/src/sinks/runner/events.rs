@@ -53,7 +53,7 @@ impl SinkRunner {
         let rows_per_partition = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
         for (partition, _) in feed.of_source(self.sink().source) {
             self.drop_unneeded_fetch(partition, feed);
-            if let Some((from, until)) = self.collect(partition, rows_per_partition, feed, &mut steps) {
+            if let Some((from, until)) = self.collect(partition, rows_per_partition, context, &mut steps) {
                 gaps.push((partition, from, until));
             }
         }
@@ -101,9 +101,12 @@ impl SinkRunner {
         &self,
         partition: PartitionId,
         most_rows: usize,
-        feed: &SinkFeed,
+        context: &TickContext<'_>,
         steps: &mut RangeSteps,
     ) -> Option<(LogCursor, LogCursor)> {
+        let TickContext { feed, history, .. } = *context;
+        let first_with_triggers = history.first_with_triggers(partition);
+        let has_triggers = |chunk: &&TriggerChunk| history.index_at(partition, chunk.from) >= first_with_triggers;
         let mut groups = self.group_by_cursor(partition, feed);
 
         let fetched = if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) { &chunks[..] } else { &[] };
@@ -120,7 +123,7 @@ impl SinkRunner {
             let serves = |chunk: &TriggerChunk, (range, applied): &AppliedRange| {
                 chunk.covers(*range, at.next) && chunk.end.next <= applied.next
             };
-            let mut chunks = fetched.iter().chain(feed.chunks_after(partition, at.next));
+            let mut chunks = fetched.iter().chain(feed.chunks_after(partition, at.next).filter(has_triggers));
             let Some(chunk) =
                 chunks.find(|chunk| chunk.from <= at.next && group.iter().any(|member| serves(chunk, member)))
             else {
@@ -239,7 +242,7 @@ impl SinkRunner {
         &mut self,
         now: MonotonicTime,
         awaited: SinkTicket,
-        history: &ActivationHistory,
+        history: &Arc<ActivationHistory>,
         reply: &Result<Vec<DecodedChunk>, Offset>,
     ) {
         for (&partition, fetch) in &mut self.fetches {
@@ -248,7 +251,10 @@ impl SinkRunner {
                 _ => continue,
             };
             *fetch = LogFetch::Done(match reply {
-                Ok(chunks) => chunks.iter().map(|chunk| TriggerChunk::new(history, partition, chunk, None)).collect(),
+                Ok(chunks) => {
+                    let history = Arc::clone(history).for_sinks(partition);
+                    chunks.iter().map(|chunk| TriggerChunk::new(&history, partition, chunk, None)).collect()
+                }
                 Err(earliest) => {
                     // Whether later records are late depends on the deleted ones, so skip all the way to `until`, which
                     // the ranges have applied (trace S13 in docs/internals/protocols.md). After a gap of the source,

@@ -209,7 +209,7 @@ impl SinkRunner {
 
 /// The stored position of a range. A range without one starts where the sink was added.
 pub(super) fn position_of(sink: &SinkPlan, table: &PositionTable, range: RangeId) -> Arc<SinkPosition> {
-    table.get(range).map(|(_, position)| Arc::clone(position)).unwrap_or_else(|| {
+    table.get(range).map(|(_, position)| position.in_source(sink.source)).unwrap_or_else(|| {
         let offsets = sink.start.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source);
         let max = |partition| sink.start.maxima.get(partition).copied().unwrap_or(Timestamp::MIN);
         let cursors = offsets.map(|(partition, next)| (*partition, LogCursor { next: *next, max: max(partition) }));

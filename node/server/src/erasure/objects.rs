@@ -122,10 +122,8 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
     for sink in plan.sinks.iter().filter(|sink| must_wait_for(plan, sink, erasure)) {
         let positions = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
         // The offset up to which the sink has delivered a partition's records for one key range.
-        let delivered = |range, partition| {
-            let cursor = positions.get(range).and_then(|(_, position)| position.cursors.get(&partition));
-            cursor.map_or(sink.start.offsets.get(partition), |cursor| cursor.next)
-        };
+        let delivered =
+            |range, partition| positions.delivered(range, partition).unwrap_or(sink.start.offsets.get(partition));
 
         let ranges = || RangeId::split_evenly(services.router.ranges()).into_iter();
         let mut source_ends = ends(services, erasure).filter(|(partition, _)| partition.source() == sink.source);

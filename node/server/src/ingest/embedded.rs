@@ -2,7 +2,7 @@
 //!
 //! The table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes). Each partition has a
 //! table that maps offsets to records (see `layout`). Partition N is named `p<N>` in the first source, and `s<M>p<N>`
-//! in source M.
+//! in source M. A source that has replaced another on the same topic uses the tables of the first of them.
 //!
 //! `rewrite` replaces records after an erasure, `trim` deletes old events, and `compaction` deletes replaced rows.
 
@@ -26,7 +26,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use crate::disk::database::{self, DatabaseFile};
@@ -57,6 +57,28 @@ fn table_name(partition: PartitionId) -> String {
 #[derive(Clone)]
 pub struct EmbeddedLog {
     shared: Arc<LogFile>,
+    origins: LogOrigins,
+}
+
+/// For each source that shares the log of an earlier one, the source under which its records are stored. Each plan gets
+/// its own, because a plan that is only proposed may use an id that another source gets later.
+#[derive(Clone, Default)]
+struct LogOrigins(Arc<RwLock<BTreeMap<SourceId, SourceId>>>);
+
+impl LogOrigins {
+    fn follow(&self, plan: &Plan) {
+        let of_events = plan.sources.ids().filter(|source| !plan.sources.is_derived(*source));
+        let origins = of_events.map(|source| (source, plan.sources.log_origin(source)));
+        self.0.write().extend(origins.filter(|(source, origin)| source != origin));
+    }
+
+    fn of(&self, source: SourceId) -> SourceId {
+        self.0.read().get(&source).copied().unwrap_or(source)
+    }
+
+    fn stored(&self, partition: PartitionId) -> PartitionId {
+        partition.in_source(self.of(partition.source()))
+    }
 }
 
 struct LogFile {
@@ -98,6 +120,7 @@ impl EmbeddedLog {
                 grown: Condvar::new(),
                 earliest: Mutex::new(earliest),
             }),
+            origins: LogOrigins::default(),
         })
     }
 
@@ -124,7 +147,11 @@ impl EmbeddedLog {
     /// Returns a function that opens this log for any plan.
     #[must_use]
     pub fn for_plans(self) -> Box<OpenLog> {
-        Box::new(move |plan| Ok(Arc::new(self.with_sources(plan.sources.len())?)))
+        Box::new(move |plan| {
+            let log = Self { shared: Arc::clone(&self.shared), origins: LogOrigins::default() };
+            log.follow(plan)?;
+            Ok(Arc::new(log))
+        })
     }
 
     /// Next offset of every partition.
@@ -157,6 +184,7 @@ impl LogFile {
         &self,
         database: &Database,
         records: &[NewRecord],
+        origins: &LogOrigins,
         is_in_doubt: &mut bool,
     ) -> Result<Vec<Position>, redb::Error> {
         // Assign an offset to each record.
@@ -165,12 +193,12 @@ impl LogFile {
         let mut by_partition: BTreeMap<PartitionId, Vec<&NewRecord>> = BTreeMap::new();
         let mut new_ends = old_ends.clone();
         for record in records {
-            let partition = PartitionId::of(record.source, record.partition(self.partitions));
+            let partition = PartitionId::of(origins.of(record.source), record.partition(self.partitions));
             let known = partition.and_then(|partition| Some((partition, new_ends.get_mut(&partition)?)));
             let Some((partition, end)) = known else {
                 return Err(redb::Error::TableDoesNotExist(record.source.to_string()));
             };
-            positions.push(Position { partition, offset: *end });
+            positions.push(Position { partition: partition.in_source(record.source), offset: *end });
             *end += 1;
             by_partition.entry(partition).or_default().push(record);
         }
@@ -267,6 +295,7 @@ impl EventLog for EmbeddedLog {
     }
 
     fn follow(&self, plan: &Plan) -> Result<(), LogError> {
+        self.origins.follow(plan);
         self.with_sources(plan.sources.len()).map(drop)
     }
 
@@ -283,13 +312,19 @@ impl EventLog for EmbeddedLog {
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+        let partition = self.origins.stored(partition);
         let earliest = self.shared.earliest.lock().get(partition);
         Ok(PartitionBounds { earliest, end: self.shared.end(partition) })
     }
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
-        let mut reader =
-            EmbeddedConsumer { shared: Arc::clone(&self.shared), assigned: Vec::new(), turn: 0, paused: false };
+        let mut reader = EmbeddedConsumer {
+            shared: Arc::clone(&self.shared),
+            origins: self.origins.clone(),
+            assigned: Vec::new(),
+            turn: 0,
+            paused: false,
+        };
         reader.assign(from)?;
         Ok(Box::new(reader))
     }
@@ -305,7 +340,10 @@ impl EventLog for EmbeddedLog {
         // If the failure comes before the commit, nothing was stored. Otherwise the caller must learn that a retry may
         // duplicate the records.
         let mut is_in_doubt = false;
-        let written = shared.file.write(|database| shared.write(database, records, &mut is_in_doubt)).map_err(failed);
+        let written = shared
+            .file
+            .write(|database| shared.write(database, records, &self.origins, &mut is_in_doubt))
+            .map_err(failed);
         *last_write_failed = written.is_err();
         shared.grown.notify_all();
         written.map_err(|error| if is_in_doubt { error.unconfirmed() } else { error })
@@ -315,6 +353,8 @@ impl EventLog for EmbeddedLog {
 #[derive(Clone, Copy)]
 struct AssignedPartition {
     partition: PartitionId,
+    /// The partition whose table has the records.
+    stored: PartitionId,
     /// The next offset to read.
     next: Offset,
     /// The offset of the last `LogEvent::End`, so that no end is reported twice.
@@ -323,6 +363,7 @@ struct AssignedPartition {
 
 struct EmbeddedConsumer {
     shared: Arc<LogFile>,
+    origins: LogOrigins,
     assigned: Vec<AssignedPartition>,
     /// The index in `assigned` of the partition that the next poll tries first.
     turn: usize,
@@ -341,9 +382,9 @@ impl EmbeddedConsumer {
     /// Delivers records below `end` from the assigned partition at index `at`. A partition whose next record was
     /// deleted is unassigned.
     fn deliver_batch(&mut self, at: usize, end: Offset, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
-        let AssignedPartition { partition, next, .. } = self.assigned[at];
+        let AssignedPartition { partition, stored, next, .. } = self.assigned[at];
         let take = |record: RawRecord<'_>| sink(LogEvent::Record(partition, record));
-        let read = self.shared.file.read(|database| Self::read(database, partition, next..end, take));
+        let read = self.shared.file.read(|database| Self::read(database, stored, next..end, take));
         let read = read.map_err(|error| LogError::Unavailable {
             what: format!("{partition} of {}", self.shared.name),
             why: error.to_string(),
@@ -395,13 +436,20 @@ impl EmbeddedConsumer {
 impl LogConsumer for EmbeddedConsumer {
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
         for (partition, wanted) in from.iter().copied() {
-            let end = self.shared.end(partition);
+            let end = self.shared.end(self.origins.stored(partition));
             if wanted > end {
                 return Err(LogError::Truncated { topic: self.shared.name.clone(), partition, wanted, end });
             }
         }
-        self.assigned =
-            from.iter().map(|&(partition, next)| AssignedPartition { partition, next, reported_end: None }).collect();
+        self.assigned = from
+            .iter()
+            .map(|&(partition, next)| AssignedPartition {
+                partition,
+                stored: self.origins.stored(partition),
+                next,
+                reported_end: None,
+            })
+            .collect();
         Ok(())
     }
 
@@ -410,8 +458,8 @@ impl LogConsumer for EmbeddedConsumer {
         let count = self.assigned.len();
         for step in 0..count {
             let at = (self.turn + step) % count;
-            let AssignedPartition { partition, next, reported_end } = self.assigned[at];
-            let end = self.shared.end(partition);
+            let AssignedPartition { partition, stored, next, reported_end } = self.assigned[at];
+            let end = self.shared.end(stored);
             if next < end && !self.paused {
                 return self.deliver_batch(at, end, sink);
             }
@@ -423,7 +471,7 @@ impl LogConsumer for EmbeddedConsumer {
 
         let mut ends = self.shared.ends.lock();
         let has_records =
-            self.assigned.iter().any(|assigned| ends.get(&assigned.partition).is_some_and(|end| *end > assigned.next));
+            self.assigned.iter().any(|assigned| ends.get(&assigned.stored).is_some_and(|end| *end > assigned.next));
         if !has_records || self.paused {
             // The caller polls again, whatever ended the wait.
             self.shared.grown.wait_for(&mut ends, wait);

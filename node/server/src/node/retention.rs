@@ -113,13 +113,22 @@ impl RetentionTask {
         // The tables that read the embedded log, grouped by their *holder*: the source that stores their records.
         let readers = self.services.table_sources.local_topics(&plan)?.readers(&plan);
         // A source with segments has its log in the object store.
+        let has_rows = |source| readers.contains_key(&plan.sources.log_origin(source));
+        // Sources that have replaced each other share their records, which only the one in force may delete.
+        let sharing = |source| plan.sources.sharing_log(source).map(|id| (id, &plan.sources[id]));
+        let has_other_reader = |source| sharing(source).any(|(id, other)| id != source && !other.has_ended());
         let has_only_events = |source| {
-            plan.source(source).is_some_and(|source_plan| !source_plan.has_segments()) && !readers.contains_key(&source)
+            plan.source(source).is_some_and(|source_plan| !source_plan.has_segments())
+                && !has_rows(source)
+                && !has_other_reader(source)
         };
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
 
-        let is_purged =
-            |source| plan.source(source).is_some_and(SourcePlan::is_purged) && !readers.contains_key(&source);
+        let is_purged = |source| {
+            plan.source(source).is_some_and(SourcePlan::is_purged)
+                && !has_rows(source)
+                && sharing(source).all(|(_, other)| other.is_purged())
+        };
         for partition in self.services.log.partitions()?.into_iter().filter(|partition| is_purged(partition.source())) {
             self.trim_partition(&plan, partition, Offset::MAX, Timestamp::MAX).await?;
         }

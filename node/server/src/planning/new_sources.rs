@@ -1,5 +1,5 @@
-//! Tries the definition of a new source on the newest records of its topic. Most keys of a source cannot change later,
-//! so a mistake must show before the source is added.
+//! Tries the definition of a new source on the newest records of its topic. Most keys of a source can only be changed
+//! by replacing it, so a mistake should show before the source is added.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -31,10 +31,12 @@ impl ChangePlanner {
         for (id, source) in added.filter(|(_, source)| !source.has_segments() && !source.has_ended()) {
             if let Some(earlier) = planned.served.sources.iter().rfind(|it| it.name == source.name && !it.is_purged()) {
                 let name = &source.name;
-                let folder = earlier.stored_name();
-                planned.warnings.push(format!(
-                    "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed one; to keep those events, import them again, for example from history/source={folder}"
-                ));
+                if earlier.has_ended() {
+                    let folder = earlier.stored_name();
+                    planned.warnings.push(format!(
+                        "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed one; to keep those events, import them again, for example from history/source={folder}"
+                    ));
+                }
                 if !planned.served.erasures.is_empty() && earlier.bound_topic() != source.topic {
                     planned.warnings.push(format!(
                         "earlier erasures apply to the new topic of `{name}` by its timestamps, and miss records that are dated after them; check with `featuregrid erase verify`"

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use featuregrid_actors::backfill::{fills, needed_from, views_before};
 use featuregrid_actors::tables::TableStaging;
 use featuregrid_archive::PastError;
-use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::{background, clock};
 use featuregrid_files::event_files::ImportReader;
 use featuregrid_files::import::StoredImport;
 use featuregrid_files::schemas::stored_for_topic;
@@ -42,8 +42,8 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 
-use super::ChangePlanner;
 use super::past::PastEvents;
+use super::{ChangePlanner, replacement};
 use crate::ingest::log_start::{newest_deleted, newest_lost_rows, partitions_of_each};
 use crate::services::NodeServices;
 
@@ -58,6 +58,8 @@ pub struct ChangeRequest {
     pub import: Option<NewImport>,
     /// The derived sources whose past lookups are to be computed again.
     pub fill: FillRequest,
+    /// The sources of events to replace.
+    pub replace: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -112,7 +114,10 @@ struct BackfillDraft<'a> {
 impl ChangePlanner {
     /// Plans the change, without side effects. The entry is a backfill only if the current state is insufficient.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
+        let replace = &change.replace | &self.implied_replacements(&served, change).await;
+        let change = &ChangeRequest { replace, ..change.clone() };
         let mut planned = self.plan_entry(served, change).await?;
+        replacement::add_warnings(&mut planned);
         self.warn_of_unusable_topics(&mut planned).await;
         self.warn_of_expired_rows(&mut planned).await?;
         self.check_local_topics(planned, change).await
@@ -134,6 +139,7 @@ impl ChangePlanner {
         // Detect an amendment first, because the general path below would also backfill features that are partial.
         if change.rebuild.is_empty()
             && change.fill.is_empty()
+            && change.replace.is_empty()
             && change.import.is_none()
             && let Ok(target) = change.definitions.plan_after(&served, self.services.plans.format_level())
             && definition::is_amendment(&served, &target)
@@ -212,6 +218,7 @@ impl ChangePlanner {
         let target = draft.compile()?;
         check_rebuild(&target, &change.rebuild)?;
         check_refill(&target, &change.fill)?;
+        self.check_replaced(&served, &target)?;
         self.check_table_sources(&served, &target).await?;
         if let Some(conflict) = self.find_schema_conflict(&served, &target).await? {
             return Err(ClassifiedError::refused(conflict));
@@ -292,6 +299,7 @@ impl<'a> BackfillDraft<'a> {
             rebuild: change.rebuild.clone(),
             import: change.import.as_ref().map(|new| new.change.clone()),
             fill: change.fill.clone(),
+            replace: change.replace.clone(),
             ..BackfillRequest::default()
         };
         Self { services, served, change, request, warnings: Vec::new(), losses: Vec::new(), lacks_records: false }
@@ -452,12 +460,29 @@ impl<'a> BackfillDraft<'a> {
         self.request.ends.raise(&target.derivations().with_derived_ends(ends));
         for (id, newest) in newest_deleted_by_source {
             self.source(id).newest_missing = newest;
-            if let Some(source) = target.source(id) {
+            if let Some(source) = target.source(id).filter(|source| source.predecessor().is_none()) {
                 self.warnings.push(truncation_warning(&source.name));
             }
         }
+        self.add_successors(target);
         self.add_lost_rows(target).await?;
         Ok(earliest)
+    }
+
+    /// Records what the successors of replaced sources lack, and the time by which their features are judged.
+    fn add_successors(&mut self, target: &Plan) {
+        for (successor, predecessor) in replacement::replacements(self.served, target) {
+            if !target.sources.continues(successor, predecessor) {
+                continue;
+            }
+            let newest_imported = replacement::newest_imported(&self.served.sources[predecessor]);
+            let source = self.source(successor);
+            source.newest_missing = source.newest_missing.max(newest_imported);
+            // The clock of the predecessor may be the mistake that is being corrected.
+            for id in target.sources.ids().filter(|id| target.sources.root_source(*id) == successor) {
+                self.source(id).clock = clock::wall();
+            }
+        }
     }
 
     /// Records which new tables and sources with `row_key` begin with partial coverage.
@@ -704,8 +729,17 @@ impl<'a> BackfillDraft<'a> {
                 target.source_of(view).name,
                 target.feature_coverage().newest_missing(view.source, target.index)
             );
+            let root = &target.sources[target.sources.root_source(view.source)];
             let view = &view.name;
             let feature = &feature.name;
+            if let Some(predecessor) = root.predecessor().filter(|_| root.awaits_takeover()) {
+                return Err(ClassifiedError::refused(format!(
+                    "`{view}:{feature}` is whole, and would become partial, because `{}` cannot read the events up to {} from its topic again; add --allow-gap, and {}",
+                    root.name,
+                    root.past.newest_deleted,
+                    replacement::import_advice(&self.served.sources[predecessor])
+                )));
+            }
             let Some(before) = renamed_from else {
                 return Err(ClassifiedError::refused(format!(
                     "`{view}:{feature}` is whole, and would become partial: {why}; import them, or add --allow-gap"

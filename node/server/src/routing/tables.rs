@@ -126,6 +126,7 @@ impl ReadRouter {
         let views = read.selections.iter().filter_map(|selection| plan.views.get(selection.view));
         if has_requested_offsets {
             for view in views.clone() {
+                plan.sources.follow_replacements(view.source, &mut read.at_least);
                 plan.sources.follow_parent(view.source, &mut read.at_least);
             }
         }

@@ -74,6 +74,10 @@ pub(super) async fn apply(
         return Err(ClassifiedError::invalid("`refill`, `rebuild` and `allow_gap` need `backfill`"));
     }
 
+    if !request.replace_sources.is_empty() && !request.backfill {
+        return Err(ClassifiedError::invalid("`replace_sources` needs `backfill`"));
+    }
+
     if request.dry_run {
         // A dry run changes nothing, so it also works while the object store is down.
         let _ = node.services.catch_up_with_changes(DRY_RUN_PATIENCE).await;
@@ -175,6 +179,7 @@ impl ApplyAttempt<'_> {
             allow_gap: request.allow_gap,
             import: None,
             fill: FillRequest { refill: request.refill.iter().cloned().collect(), ..FillRequest::default() },
+            replace: request.replace_sources.iter().cloned().collect(),
         };
 
         let must_wait = self.has_foreign_backfill(&files, &define_rights);
@@ -222,12 +227,12 @@ impl ApplyAttempt<'_> {
             && owner_scope.iter().chain(define_rights.scope()).any(|scope| !is_backfill_within(served, text, scope))
     }
 
-    /// Checks that the caller may define each view that the request rebuilds, and each source whose lookups it refills.
+    /// Checks that the caller may define each view that the request rebuilds, and each source that it refills or replaces.
     fn check_recomputed_objects(self, define_rights: &CallerRights<'_>) -> Result<(), Status> {
         for view in &self.request.rebuild {
             define_rights.require(ObjectKind::View, view)?;
         }
-        for source in &self.request.refill {
+        for source in self.request.refill.iter().chain(&self.request.replace_sources) {
             define_rights.require(ObjectKind::Source, source)?;
         }
         Ok(())
@@ -360,6 +365,7 @@ impl ApplyAttempt<'_> {
         let is_removed = |name: &String| served.sources.id_of(name).is_some_and(|id| served.sources[id].has_ended());
         let asks_for_more = !(change.rebuild.is_empty()
             && change.fill.is_empty()
+            && change.replace.is_empty()
             && self.request.remove_sources.iter().all(is_removed));
         let is_served = self.text == text && !asks_for_more;
         let own_backfill = if must_wait { None } else { served.requested_backfill() };
@@ -372,6 +378,7 @@ impl ApplyAttempt<'_> {
 
         let is_running = *running.request.definitions == *text
             && change.rebuild.is_subset(&running.request.rebuild)
+            && change.replace.is_subset(&running.request.replace)
             && change.fill.refill.is_subset(&running.request.fill.refill);
         // Without `backfill`, a request for definitions that are not served yet asks to activate them immediately.
         let is_repeated = is_running && (self.request.backfill || is_served);

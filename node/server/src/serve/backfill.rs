@@ -89,6 +89,7 @@ pub(super) async fn notable(
         ControlChange::Backfill { .. }
         | ControlChange::Import { .. }
         | ControlChange::Fill { .. }
+        | ControlChange::Replace { .. }
         | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, rights, None, policy).await,
         _ => None,
     }

@@ -38,7 +38,7 @@ struct DeadLetterReplay<'a> {
     replaced: u64,
     /// The records that were left out, because they belong to erased keys.
     erased: u64,
-    /// The dead letters of stopped and removed sources.
+    /// The dead letters of stopped, removed and replaced sources.
     unread: u64,
 }
 
@@ -125,7 +125,9 @@ impl DeadLetterReplay<'_> {
         let source = plan.source(dead_letter.partition.source());
         let is_table_or_derived = source.is_some_and(SourcePlan::has_segments);
         // The topic of a stopped source may be left, and a later source of the same name reads the originals itself.
-        let is_unread = source.is_some_and(|source| source.has_ended() || source.stop_offsets().is_some());
+        let is_unread = source
+            .is_some_and(|source| source.has_ended() || source.stop_offsets().is_some() || source.awaits_takeover())
+            || plan.sources.is_being_replaced(dead_letter.partition.source());
         if is_unread && !is_table_or_derived && self.selection.matches(&dead_letter) {
             self.unread += 1;
         }

@@ -30,7 +30,7 @@ async fn states(node: &Node, plan: &Plan, sources: BTreeSet<SourceId>) -> Vec<v1
     let describe = |id: SourceId| {
         let source = &plan.sources[id];
         let partition_state = |partition: PartitionId| {
-            let binding = source.stream().binding.as_ref().map(|binding| binding.of(partition)).unwrap_or_default();
+            let binding = source.binding_of(partition);
             let next = reached.get(partition);
             v1::SourcePartitionState { partition: partition.number(), next, kafka_offset: binding.kafka_offset(next) }
         };

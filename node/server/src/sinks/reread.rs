@@ -45,7 +45,7 @@ impl LogRereader {
             self.take((partition, from.next)).unwrap_or_else(|| RetryingConsumer::new(Arc::clone(&services.log)));
         consumer.assign(vec![(partition, from.next)]);
         let start = PartitionPosition { max: from.max, ..PartitionPosition::start(from.next) };
-        let mut decoder = PartitionDecoder::new(services.plans.history(), partition, start);
+        let mut decoder = PartitionDecoder::new(services.plans.history().for_sinks(partition), partition, start);
 
         let began = Instant::now();
         while decoder.next() < until.min(from.next + RECORDS_MAX) && began.elapsed() < READ_TIMEOUT {

@@ -76,7 +76,7 @@ impl SourceCommands {
             history: self.history_end(partition, start).await?,
             derived: self.derived_ends(partition).await?,
             limit: 0,
-            binding: source.stream().binding.as_ref().map(|binding| binding.of(partition)).unwrap_or_default(),
+            binding: source.binding_of(partition),
         };
         read.limit = match source.stop_offsets() {
             Some(offsets) => offsets.get(partition).max(start.next),

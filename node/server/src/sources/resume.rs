@@ -62,6 +62,9 @@ impl SourceCommands {
             return Ok((Vec::new(), Vec::new()));
         }
         self.require_no_backfill()?;
+        if let Some(cluster) = &self.services.kafka {
+            check_topics(cluster, &self.plan).await?;
+        }
 
         // A refusal must leave a halted source as it is, because its other partitions may still be read.
         let is_any_running = sources.iter().any(|source| self.plan.sources[*source].stop_offsets().is_none());
@@ -106,10 +109,6 @@ impl SourceCommands {
         sources: &BTreeSet<SourceId>,
         options: &ResumeOptions,
     ) -> Result<Vec<ResumedSource>, ClassifiedError> {
-        if let Some(cluster) = &self.services.kafka {
-            check_topics(cluster, &self.plan).await?;
-        }
-
         let mut positions = self.positions(sources).await?;
         let known_topics = KnownTopics::of(Arc::clone(&self.services.objects));
         let is_empty = |source: &SourceId| {
@@ -130,7 +129,8 @@ impl SourceCommands {
                     known_topics.first_id(&self.plan.sources[source]).await?,
                 ),
                 partitions: positions.extract_if(.., |partition, _| partition.source() == source).collect(),
-                options: ResumeOptions { is_complete: options.is_complete || is_mirrored, ..options.clone() },
+                options: options.clone(),
+                is_mirrored,
             };
             let searched = background::run_cancellable(move |is_cancelled| search.run(is_cancelled)).await;
             let name = &self.plan.sources[source].name;
@@ -142,9 +142,18 @@ impl SourceCommands {
 
     /// Refuses a gap that the operator has not allowed.
     fn require_consent(&self, continued: &[ResumedSource], options: &ResumeOptions) -> Result<(), ClassifiedError> {
-        let Some(resumed) = continued.iter().find(|resumed| resumed.newest_lost.is_some()) else { return Ok(()) };
-        let first_gap = resumed.partitions.iter().find(|(_, decision)| decision.basis.has_gap());
-        let Some((number, decision)) = first_gap.filter(|_| !options.allow_gap) else { return Ok(()) };
+        let mut with_gaps = continued.iter().filter(|resumed| resumed.newest_lost.is_some() && !options.allow_gap);
+        // A known loss comes first, because --complete cannot excuse it.
+        let known_loss = with_gaps.clone().find_map(|resumed| {
+            Some((resumed, resumed.partitions.iter().find(|(_, decision)| decision.basis.has_gap())?))
+        });
+        let Some((resumed, (number, decision))) = known_loss else {
+            let Some(resumed) = with_gaps.next() else { return Ok(()) };
+            return Err(ClassifiedError::refused(format!(
+                "source `{}`: its old topic could not be read to its end, so its last records may have reached neither the nodes nor the mirror; with --allow-gap, its features have partial_coverage until their windows have passed this time; if the mirror has all records, add --complete instead",
+                self.plan.sources[resumed.source].name
+            )));
+        };
 
         let SourcePlan { name, topic, .. } = &self.plan.sources[resumed.source];
         let (problem, alternative) = match decision.basis {
@@ -185,12 +194,14 @@ struct SourceSearch {
     read_id: Option<TopicId>,
     partitions: BTreeMap<PartitionId, ReadPartition>,
     options: ResumeOptions,
+    /// Whether the source has no records by which to recognize a mirror, but its topic is known to be one.
+    is_mirrored: bool,
 }
 
 impl SourceSearch {
     /// Blocks.
     fn run(self, is_cancelled: &AtomicBool) -> Result<ResumedSource, ClassifiedError> {
-        let Self { services, plan, source, read_id, partitions, options } = &self;
+        let Self { services, plan, source, read_id, partitions, options, is_mirrored } = &self;
         let _runtime = services.runtime.enter();
         let cluster = services.kafka.as_ref().ok_or_else(|| ClassifiedError::refused("this node has no --brokers"))?;
         let topic_name = &plan.sources[*source].topic;
@@ -208,7 +219,7 @@ impl SourceSearch {
             };
             inputs.insert(
                 partition.number(),
-                (read.clone(), found, ResumeChoice { at, is_complete: options.is_complete }),
+                (read.clone(), found, ResumeChoice { at, is_complete: options.is_complete || *is_mirrored }),
             );
         }
 
@@ -286,7 +297,12 @@ impl SourceSearch {
         decision: &PartitionDecision,
     ) -> Result<Option<Timestamp>, ClassifiedError> {
         let now = clock::wall();
+        // A source that is not stopped yet is one that cannot be read.
+        let source = &self.plan.sources[self.source];
+        let has_unknown_end = source.stream().has_unknown_end || source.stop_offsets().is_none();
         let newest_record = match decision.basis {
+            // The last records of the old topic may have reached neither the nodes nor the mirror.
+            ResumeBasis::Mirror | ResumeBasis::Successor if has_unknown_end && !self.options.is_complete => now,
             ResumeBasis::SameLog | ResumeBasis::Mirror | ResumeBasis::Successor => return Ok(None),
             // Only records that another range has read are skipped.
             ResumeBasis::PartialMirror => Timestamp::MIN,
@@ -294,6 +310,6 @@ impl SourceSearch {
             // The old topic may have got records until now.
             ResumeBasis::Unmatched => now,
         };
-        Ok(Some((newest_record + self.plan.sources[self.source].max_skew).max(read.furthest().max)))
+        Ok(Some((newest_record + source.max_skew).max(read.furthest().max)))
     }
 }

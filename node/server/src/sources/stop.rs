@@ -29,16 +29,29 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// For each reader that is behind, such as "the snapshots of `clicks`", how many offsets it lacks.
 type Backlog = BTreeMap<String, Offset>;
 
+/// How far a source was read before its stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastRead {
+    AtEnd,
+    /// The topic has further records, which a mirror can still copy.
+    Behind,
+    Unreachable,
+}
+
 impl SourceCommands {
     /// Returns a warning for each reader that has not reached the end. Repeating this for stopped sources only waits.
     pub(crate) async fn stop(&mut self, sources: &BTreeSet<SourceId>) -> Result<Vec<String>, ClassifiedError> {
         let is_running = |source: &SourceId| self.plan.sources[*source].stop_offsets().is_none();
         let running = BTreeSet::from_iter(sources.iter().copied().filter(is_running));
         let mut warnings = Vec::new();
+        let mut unreachable = BTreeSet::new();
         if !running.is_empty() {
             self.require_no_backfill()?;
             let reached = join_all(running.iter().map(|source| self.read_to_end(*source))).await;
-            for (source, _) in running.iter().zip(reached).filter(|(_, has_reached)| !has_reached) {
+            for (source, last_read) in running.iter().zip(reached).filter(|(_, it)| *it != LastRead::AtEnd) {
+                if last_read == LastRead::Unreachable {
+                    unreachable.insert(*source);
+                }
                 let name = &self.plan.sources[*source].name;
                 warnings.push(format!(
                     "`{name}` could not be read to its end; if the next topic lacks the unread records, they are lost"
@@ -51,7 +64,7 @@ impl SourceCommands {
         let until =
             OffsetVector(positions.iter().map(|(partition, read)| (*partition, read.furthest().next)).collect());
         if !running.is_empty() || positions.values().any(|read| read.furthest().next > read.limit) {
-            self.activate(SourceChange::Stop { sources: sources.clone(), until }).await?;
+            self.activate(SourceChange::Stop { sources: sources.clone(), until, unreachable }).await?;
         }
 
         let backlog = self.settle(sources).await?;
@@ -60,19 +73,22 @@ impl SourceCommands {
         Ok(warnings)
     }
 
-    /// Lets ingest reach the present end of the topic, as far as it can be read. Returns whether it has.
-    async fn read_to_end(&self, source: SourceId) -> bool {
+    /// Lets ingest reach the present end of the topic, as far as it can be read.
+    async fn read_to_end(&self, source: SourceId) -> LastRead {
         let progress = &self.services.progress;
         let mut partitions = progress.readable_partitions();
         partitions.retain(|partition| partition.source() == source);
         if !progress.rebuild.has_begun() {
-            return false;
+            return LastRead::Unreachable;
         }
 
-        let Ok(mut ends) = self.services.ends_of(partitions.clone()).await else { return false };
+        let Ok(mut ends) = self.services.ends_of(partitions.clone()).await else { return LastRead::Unreachable };
         ends.0.retain(|partition, _| partitions.contains(partition));
         let has_reached = self.services.reaches(&ends, Instant::now() + CATCH_UP_MAX).await;
-        has_reached && partitions.len() == progress.partitions_of(source).len() && !self.hides_records(partitions).await
+        if partitions.len() < progress.partitions_of(source).len() {
+            return LastRead::Unreachable;
+        }
+        if has_reached && !self.hides_records(partitions).await { LastRead::AtEnd } else { LastRead::Behind }
     }
 
     /// Whether an open transaction may keep records of these partitions from all readers.
@@ -128,7 +144,7 @@ impl SourceCommands {
         let mut backlog = Backlog::new();
         let mut stored = read_stored_positions(&*self.services.objects).await?;
         for sink in self.plan.sinks.iter().filter(|sink| sink.follows_log()) {
-            let delivered = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
+            let table = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
             let root = self.plan.sources.root_source(sink.source);
             for (parent, read) in positions.iter().filter(|(partition, _)| partition.source() == root) {
                 let partition = parent.in_source(sink.source);
@@ -137,10 +153,7 @@ impl SourceCommands {
                     false => self.services.segment_logs.of_derived(partition).end(),
                 };
                 let begin = sink.start.offsets.get(partition).max(self.services.progress.start_offset(*parent));
-                let next = |range: &RangeId| {
-                    let cursor = delivered.get(*range).and_then(|(_, position)| position.cursors.get(&partition));
-                    cursor.map_or(begin, |cursor| cursor.next)
-                };
+                let next = |range: &RangeId| table.delivered(*range, partition).unwrap_or(begin);
                 let lowest = read.snapshots.keys().map(next).min().unwrap_or(end);
                 add(&mut backlog, format!("sink `{}`", sink.name), end, lowest);
             }

@@ -71,6 +71,11 @@ fn compare_files(
     let old_plan = owner.input(vec![old_path.clone()]).plan()?;
     let new_plan = match change.from_now {
         true => from_now(&new_files, &old_plan, FormatLevel::NEWEST)?,
+        false if !change.replace.is_empty() => {
+            let request =
+                BackfillRequest { replace: change.replace.iter().cloned().collect(), ..BackfillRequest::default() };
+            new_files.plan_backfill(&request, &old_plan, FormatLevel::NEWEST)?
+        }
         false => new_files.plan_after(&old_plan, FormatLevel::NEWEST)?,
     };
     let planned = differences(&old_plan, &new_plan);
@@ -90,7 +95,18 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
     let request = ApplyRequest { dry_run: true, ..change.request(&files, served.level)? };
 
     // A caller who sees only some of the definitions cannot compile the new plan.
-    let new_plan = if served.is_partial { None } else { Some(target(&files.set, &served, &request)?) };
+    let new_plan = match (!served.is_partial).then(|| target(&files.set, &served, &request)).transpose() {
+        Ok(new_plan) => new_plan,
+        // Only the cluster knows which sources have never accepted an event, and so may change in any key.
+        Err(mistakes) => {
+            let may_replace = request.backfill && served.level >= FormatLevel::SOURCE_CHANGES;
+            if may_replace && let Ok(reply) = client::admin(address, Duration::ZERO).await?.apply(request).await {
+                print(reply.get_ref(), &served.plan, None, *output);
+                return Ok(ExitCode::SUCCESS);
+            }
+            return Err(mistakes.into());
+        }
+    };
     // Without a backfill, the changes can be computed locally, and the cluster only adds usage information.
     let local = match &new_plan {
         Some(new_plan) if !request.backfill => Some(differences(&served.plan, new_plan)),
@@ -129,7 +145,8 @@ fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequ
         return from_now(&all, &served.plan, served.level);
     }
     let rebuild = request.rebuild.iter().cloned().collect();
-    let backfill = BackfillRequest { definitions: all.text().into(), rebuild, ..BackfillRequest::default() };
+    let replace = request.replace_sources.iter().cloned().collect();
+    let backfill = BackfillRequest { definitions: all.text().into(), rebuild, replace, ..BackfillRequest::default() };
     all.plan_backfill(&backfill, &served.plan, FormatLevel::NEWEST)
 }
 

@@ -32,6 +32,7 @@ from .errors import (
 _BACKFILL_LEVEL = 3
 _OWNERS_LEVEL = 4
 _DERIVED_LEVEL = 4
+_SOURCES_LEVEL = 5
 # What the errors of a node call them.
 _ALL_FILES = "the definitions"
 _POLL_SECONDS = 0.2
@@ -52,6 +53,7 @@ class ApplyRequest:
     refill: Sequence[str] = ()
     allow_gap: bool = False
     remove_sources: Sequence[str] = ()
+    replace_sources: Sequence[str] = ()
 
     def message(self, format_level: int, dry_run: bool) -> Message:
         # Below that level, a node may be one that ignores the fields for backfills, and would carry out a dry run.
@@ -64,8 +66,10 @@ class ApplyRequest:
             raise Refused(f"`only` needs format level {_OWNERS_LEVEL}; run `featuregrid upgrade`")
         if self.refill and format_level < _DERIVED_LEVEL:
             raise Refused(f"`refill` needs format level {_DERIVED_LEVEL}; run `featuregrid upgrade`")
-        if (self.rebuild or self.refill) and not backfill:
-            option = "rebuild" if self.rebuild else "refill"
+        if self.replace_sources and format_level < _SOURCES_LEVEL:
+            raise Refused(f"`replace_sources` needs format level {_SOURCES_LEVEL}; run `featuregrid upgrade`")
+        if (self.rebuild or self.refill or self.replace_sources) and not backfill:
+            option = "rebuild" if self.rebuild else "refill" if self.refill else "replace_sources"
             raise InvalidRequest(f"`{option}` needs a backfill; omit `from_now`, or run `featuregrid upgrade`")
         return APPLY.request(
             **self._files(),
@@ -75,6 +79,7 @@ class ApplyRequest:
             refill=[self.refill] if isinstance(self.refill, str) else self.refill,
             allow_gap=backfill and self.allow_gap,
             remove_sources=[self.remove_sources] if isinstance(self.remove_sources, str) else self.remove_sources,
+            replace_sources=[self.replace_sources] if isinstance(self.replace_sources, str) else self.replace_sources,
         )
 
     def _files(self) -> dict[str, Any]:

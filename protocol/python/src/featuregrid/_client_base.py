@@ -47,6 +47,7 @@ class ApplyOptions(TypedDict, total=False):
     rebuild: Sequence[str]
     refill: Sequence[str]
     remove_sources: Sequence[str]
+    replace_sources: Sequence[str]
     allow_gap: bool
 
 

@@ -177,6 +177,7 @@ class Client(ClientBase):
             rebuild: Views to compute again from past events.
             refill: Derived sources whose lookups are all computed again.
             remove_sources: Sources of events that the definitions no longer have, and that are to be removed.
+            replace_sources: Sources of events to read again from their topics, which lets any of their keys change.
             allow_gap: Whether to continue although whole features become partial.
         """
         request = ApplyRequest(read(definitions, variables), **options)

@@ -162,7 +162,8 @@ fn can_reuse_state(
 ) -> bool {
     // The id of measure 0 depends on the view's keys and filter, which determine the rows.
     let rows_id = |measures: &[Measure]| measures.first().map(|measure| measure.id);
-    if rows_id(&before.measures) != rows_id(&view.measures) {
+    // The name of the source is part of that id too, but a replaced source has the name of its successor.
+    if rows_id(&before.measures) != rows_id(&view.measures) || before.source != view.source {
         return false;
     }
     if backfill.is_some_and(|request| request.rebuild.contains(&before.name)) {

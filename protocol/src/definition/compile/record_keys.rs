@@ -36,7 +36,9 @@ pub(super) fn resolve(
             source.past.keys.declared = keys;
             source.past.keys.without_entity = &names - &of_entities;
             source.past.keys.log = log;
-            if let Some(before) = previous.and_then(|plan| plan.source(id)) {
+            if let Some(before) =
+                previous.and_then(|plan| plan.source(id).or_else(|| plan.source(source.predecessor()?)))
+            {
                 source.past.keys.fallbacks = fallbacks(before, source);
             }
         }

@@ -18,7 +18,7 @@ use crate::limits::SINKS_MAX;
 use crate::mutations::{Mutation, enabled};
 use crate::plan::sink::{SinkInterval, SinkPlan};
 use crate::plan::{Plan, ServiceResult};
-use crate::position::ActivationPoint;
+use crate::position::{ActivationPoint, OffsetVector};
 use crate::time::Span;
 
 /// Compiles all sinks and sorts them by name. A sink that continues one of the `previous` plan keeps its start.
@@ -40,9 +40,16 @@ pub(super) fn resolve_all(
         let Some(mut sink) = resolve(&chain, record, plan, fields, errors) else { continue };
         rules::check(&sink, draft, record, plan, &sinks, errors);
 
-        if let Some(earlier) = previous.iter().flat_map(|plan| &plan.sinks).find(|earlier| sink.continues(earlier)) {
+        let mut earlier_sinks = previous.iter().flat_map(|plan| &plan.sinks);
+        if let Some(earlier) = earlier_sinks.find(|earlier| sink.continues(earlier, &plan.sources)) {
             sink.since = earlier.since;
             sink.start.clone_from(&earlier.start);
+            if sink.source != earlier.source {
+                let offsets =
+                    earlier.start.offsets.0.iter().filter(|(partition, _)| partition.source() == earlier.source);
+                let moved = offsets.map(|(partition, next)| (partition.in_source(sink.source), *next));
+                sink.start = ActivationPoint::start(OffsetVector(moved.collect()));
+            }
         }
         sinks.push(Arc::new(sink));
     }

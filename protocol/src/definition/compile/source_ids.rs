@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::successors;
+use crate::backfill::BackfillRequest;
 use crate::definition::draft::{DefinitionsDraft, SourceDraft};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::format_level::FormatLevel;
@@ -19,16 +21,28 @@ use crate::shared::SharedVec;
 pub(super) fn sources_by_id<'d>(
     draft: &'d DefinitionsDraft,
     previous: Option<&Plan>,
+    backfill: Option<&BackfillRequest>,
     errors: &mut ErrorCollector,
 ) -> Vec<Option<&'d SourceDraft>> {
     let Some(drafts) = &draft.sources else { return Vec::new() };
     let known = previous.map_or(&[][..], |plan| &plan.sources);
-    let continues = |draft: &SourceDraft, known: &SourcePlan| known.name == draft.name.value && !known.has_ended();
-    let mut sources: Vec<Option<&SourceDraft>> =
-        known.iter().map(|source| drafts.iter().find(|draft| continues(draft, source))).collect();
+    let replaced = previous
+        .zip(backfill)
+        .map(|(previous, request)| successors::replaced_ids(&request.replace, drafts, previous, errors))
+        .unwrap_or_default();
+    let continued_id = |draft: &SourceDraft| {
+        let id = previous?.sources.id_of(&draft.name.value)?;
+        (!known[id].has_ended() && !replaced.contains(&id)).then_some(id)
+    };
 
-    let mut new: Vec<&SourceDraft> =
-        drafts.iter().filter(|draft| !known.iter().any(|source| continues(draft, source))).collect();
+    let mut sources: Vec<Option<&SourceDraft>> = vec![None; known.len()];
+    let mut new = Vec::new();
+    for draft in drafts {
+        match continued_id(draft) {
+            Some(id) => sources[id] = sources[id].or(Some(draft)),
+            None => new.push(draft),
+        }
+    }
     new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     for source in new {
         if !has_room(&sources, source, errors) {

@@ -12,10 +12,13 @@ use crate::definition::draft::{SourceDraft, SourceKindDraft};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
+use crate::mutations::{Mutation, enabled};
 use crate::plan::{PathStep, Plan, SourceKind, SourcePlan};
 
 /// The way to other settings for a source.
-const REMEDY: &str = "remove the source and add it again (docs/operate/sources.md)";
+fn remedy(source: &SourcePlan) -> String {
+    format!("read the topic again with `featuregrid apply --replace {}`", source.name)
+}
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
 pub(super) fn check(
@@ -83,13 +86,16 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     // records.
     if let Some(format) = &draft.format {
         let was = before.format.name();
-        require_unchanged(format.at, "format", &was, format.value.name() == was, errors);
+        require_unchanged(before, format.at, "format", &was, format.value.name() == was, errors);
     }
     if let Some(topic) = &draft.topic
         && topic.value != before.topic
         && before.stop_offsets().is_none()
     {
-        let advice = format!("keep it, or run `featuregrid sources stop {}` first", before.name);
+        let advice = format!(
+            "keep it, move the source after `featuregrid sources stop {0}`, or correct it with `featuregrid apply --replace {0}`",
+            before.name
+        );
         let was = quoted(&before.topic);
         errors.add(
             topic.at,
@@ -103,7 +109,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     if !is_same_reading {
         // The new value may come from the file's `version`, so the advice names the key.
         let was = before.reading.name();
-        let advice = format!("write `reading: {was}` in source {}, or {REMEDY}", quoted(&before.name));
+        let advice = format!("write `reading: {was}` in source {}, or {}", quoted(&before.name), remedy(before));
         let message = format!(
             "`reading` is {was} in the running cluster and cannot change, because its state depends on it; {advice}"
         );
@@ -111,20 +117,27 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     }
     if is_same_reading && let Some(time) = &draft.event_timestamp {
         let was = before.event_timestamp.location() + &before.event_timestamp.rules.settings();
-        require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
+        require_unchanged(before, time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
     }
 
-    require_unchanged(draft.max_skew.at, "max_skew", &before.max_skew, draft.max_skew.value == before.max_skew, errors);
+    require_unchanged(
+        before,
+        draft.max_skew.at,
+        "max_skew",
+        &before.max_skew,
+        draft.max_skew.value == before.max_skew,
+        errors,
+    );
     check_lateness(draft, before, errors);
 
     let explode = draft.explode.as_ref();
     let was = before.explode.as_ref().map_or_else(|| "absent".to_owned(), |path| quoted(&PathStep::join(path)));
     let is_same = explode.map(|path| &path.value) == before.explode.as_ref();
-    require_unchanged(explode.map_or(draft.name.at, |path| path.at), "explode", &was, is_same, errors);
+    require_unchanged(before, explode.map_or(draft.name.at, |path| path.at), "explode", &was, is_same, errors);
 
     let clock = &draft.lateness_clock;
     let was = before.lateness_clock;
-    require_unchanged(clock.at, "lateness_clock", &was.name(), clock.value == was, errors);
+    require_unchanged(before, clock.at, "lateness_clock", &was.name(), clock.value == was, errors);
 }
 
 fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
@@ -132,7 +145,8 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
     let was = before.allowed_lateness;
     if lateness.value < was {
         let message = format!(
-            "`allowed_lateness` is {was} in the running cluster and cannot become lower, because its state depends on it; keep it, or {REMEDY}"
+            "`allowed_lateness` is {was} in the running cluster and cannot become lower, because its state depends on it; keep it, or {}",
+            remedy(before)
         );
         return errors.add(lateness.at, message);
     }
@@ -148,7 +162,7 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
             format!("`slack` would follow `allowed_lateness`, but cannot change; add `slack: {}`", before.slack);
         errors.add(lateness.at, message);
     } else {
-        require_unchanged(slack.at, "slack", &before.slack, slack.value == before.slack, errors);
+        require_unchanged(before, slack.at, "slack", &before.slack, slack.value == before.slack, errors);
     }
     check_id_retention(draft, before, errors);
 }
@@ -159,19 +173,28 @@ fn check_id_retention(draft: &SourceDraft, before: &SourcePlan, errors: &mut Err
     let SourceDraft { allowed_lateness: lateness, dedup_window, .. } = draft;
     let window = dedup_window.map(|window| window.value);
     let after = SourcePlan { allowed_lateness: lateness.value, dedup_window: window, ..before.clone() };
-    if after.id_retention() < before.id_retention() {
+    if after.id_retention() < before.id_retention() && !enabled(Mutation::M8ForgetsIdsSooner) {
         let was = before.id_retention();
         let message = format!(
-            "event ids are known for {was} in the running cluster, and that cannot become shorter; write `dedup_window: {was}` or more"
+            "event ids are known for {was} in the running cluster, and that cannot become shorter; write `dedup_window: {was}` or more, or {}",
+            remedy(before)
         );
         errors.add(dedup_window.map_or(draft.name.at, |window| window.at), message);
     }
 }
 
-fn require_unchanged(at: TextLocation, key: &str, was: &dyn Display, is_same: bool, errors: &mut ErrorCollector) {
+fn require_unchanged(
+    source: &SourcePlan,
+    at: TextLocation,
+    key: &str,
+    was: &dyn Display,
+    is_same: bool,
+    errors: &mut ErrorCollector,
+) {
     if !is_same {
         let message = format!(
-            "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or {REMEDY}"
+            "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or {}",
+            remedy(source)
         );
         errors.add(at, message);
     }

@@ -1,6 +1,7 @@
 //! Sources that are removed, declared again, stopped and resumed.
 
 use super::*;
+use crate::backfill::BackfillRequest;
 use crate::control::{ControlChange, ControlEntry};
 use crate::ids::{Offset, PartitionId, SourceId};
 use crate::position::{ActivationPoint, OffsetVector, PartitionPosition, PartitionPositions};
@@ -44,7 +45,10 @@ fn changing(previous: &Plan, change: SourceChange) -> Plan {
 
 fn stopped(until: Offset) -> Plan {
     let until = OffsetVector([(PARTITION, until)].into());
-    changing(&plan(&with_sources(&["a", "b"])), SourceChange::Stop { sources: [FIRST].into(), until })
+    changing(
+        &plan(&with_sources(&["a", "b"])),
+        SourceChange::Stop { sources: [FIRST].into(), until, unreachable: [].into() },
+    )
 }
 
 fn at(next: Offset) -> PartitionPositions {
@@ -114,4 +118,43 @@ fn gap_flags_only_its_source_and_admits_only_the_snapshots() {
     let range = RangeId::split_evenly(1)[0];
     assert_eq!([90, 95, 100].map(|next| resumed.admits_replica(range, &at(next))), [false, true, false]);
     assert_eq!([90, 95, 100].map(|next| change.is_overtaken_by(range, &at(next))), [false, false, true]);
+}
+
+const SUCCESSOR: SourceId = SourceId(2);
+
+/// The plan after a backfill that replaces `a`, whose `topic` and `event_timestamp` become these.
+fn replacing(served: &Plan, topic: &str, timestamp: &str) -> Plan {
+    let text = with_sources(&["a", "b"]).replace("topic: a", &format!("topic: {topic}"));
+    let text = text.replacen("event_timestamp: ts", &format!("event_timestamp: {timestamp}"), 1);
+    let request =
+        BackfillRequest { definitions: text.clone(), replace: ["a".to_owned()].into(), ..BackfillRequest::default() };
+    let planned = DefinitionSet::of_text(text, "d.yaml").plan_backfill(&request, served, FormatLevel::NEWEST);
+    planned.unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+#[test]
+fn tokens_carry_over_to_a_successor_with_the_same_topic() {
+    let served = plan(&with_sources(&["a", "b"]));
+    let followed = |target: &Plan| {
+        let mut token = OffsetVector([(PARTITION, 7), (PARTITION.in_source(SourceId(1)), 9)].into());
+        target.sources.follow_replacements(SUCCESSOR, &mut token);
+        token.0.get(&PARTITION.in_source(SUCCESSOR)).copied()
+    };
+
+    let corrected = replacing(&served, "a", "time");
+    assert_eq!(corrected.sources.id_of("a"), Some(SUCCESSOR));
+    assert!(corrected.sources.continues(SUCCESSOR, FIRST));
+    assert_eq!(followed(&corrected), Some(7));
+
+    let elsewhere = replacing(&served, "other", "ts");
+    assert_eq!(elsewhere.sources[SUCCESSOR].predecessor(), Some(FIRST));
+    assert!(!elsewhere.sources.continues(SUCCESSOR, FIRST));
+    assert_eq!(followed(&elsewhere), None);
+}
+
+#[test]
+fn successor_skips_every_replay_until_its_switch() {
+    let target = replacing(&plan(&with_sources(&["a", "b"])), "a", "time");
+    assert_eq!(target.sources[SUCCESSOR].skips_replays_before(PARTITION.in_source(SUCCESSOR)), Offset::MAX);
+    assert_eq!(target.sources[FIRST].skips_replays_before(PARTITION), 0);
 }

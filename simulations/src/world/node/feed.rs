@@ -61,13 +61,13 @@ impl SimReader {
             .feed
             .decoder()
             .filter(|_| !is_paced)
-            .map_or(Ok(Vec::new()), |decoder| context.fetch(decoder, schemas, limit(&plan, decoder.partition())))
+            .map_or(Ok(Vec::new()), |decoder| context.fetch(&plan, decoder, schemas, limit(&plan, decoder.partition())))
         {
             Ok(chunks) => chunks.into_iter().for_each(|chunk| self.feed.chunk(now, chunk, out)),
             Err(_) => context.actions.push(SimAction::Restart("retention_restarts")),
         }
         for (id, (decoder, until, is_pulled)) in self.replays.iter_mut().filter(|(_, replay)| replay.2) {
-            match context.fetch(decoder, schemas, *until).inspect(|chunks| *is_pulled = chunks.is_empty()) {
+            match context.fetch(&plan, decoder, schemas, *until).inspect(|chunks| *is_pulled = chunks.is_empty()) {
                 Ok(chunks) => chunks.iter().for_each(|chunk| self.feed.replayed(now, *id, chunk, out)),
                 Err(earliest) => self.feed.replay_lost(now, *id, earliest, out),
             }

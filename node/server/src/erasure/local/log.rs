@@ -19,6 +19,7 @@ use crate::services::NodeServices;
 pub(super) struct LogEraser<'a> {
     /// One eraser for each source under which the log stores records.
     topics: BTreeMap<SourceId, TopicEraser>,
+    plan: Arc<Plan>,
     schemas: OfflineSchemas,
     is_cancelled: &'a AtomicBool,
 }
@@ -45,6 +46,7 @@ impl<'a> LogEraser<'a> {
                 .iter()
                 .map(|(holder, tables)| (*holder, TopicEraser::new(&plan, topic_id, tables)))
                 .collect(),
+            plan,
             schemas: OfflineSchemas::new(Some(Arc::clone(&services.objects)), None),
             is_cancelled,
         })
@@ -63,6 +65,12 @@ impl<'a> LogEraser<'a> {
         Ok(Some(eraser))
     }
 
+    /// A stored partition as that of each source which has read it, newest first. The keys of any of them can make a
+    /// record an erased one.
+    pub(super) fn readers(&self, stored: PartitionId) -> Vec<PartitionId> {
+        self.plan.sources.sharing_log(stored.source()).rev().map(|source| stored.in_source(source)).collect()
+    }
+
     /// Rewrites the log. For a source with a row key, read-only passes (*surveys*) first find the affected rows.
     pub(super) fn rewrite(mut self, log: &dyn LocalLog) -> Result<(), ClassifiedError> {
         let surveys =
@@ -77,8 +85,15 @@ impl<'a> LogEraser<'a> {
             surveyed.map_err(|error| ClassifiedError::of(&error))?;
         }
 
-        Ok(log.rewrite(&mut |partition, record| {
-            Ok(self.prepare(partition, record)?.and_then(|eraser| eraser.remains(partition, record)))
+        Ok(log.rewrite(&mut |stored, record| {
+            for partition in self.readers(stored) {
+                if let Some(remains) =
+                    self.prepare(partition, record)?.and_then(|eraser| eraser.remains(partition, record))
+                {
+                    return Ok(Some(remains));
+                }
+            }
+            Ok(None)
         })?)
     }
 }

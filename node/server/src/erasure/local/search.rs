@@ -159,10 +159,13 @@ impl<'a> LocalSearch<'a> {
         let mut eraser = LogEraser::new(services, &self.plan.erasure_rules().searching(self.keys), self.is_cancelled)?;
 
         for source in self.plan.sources.ids() {
-            log.for_each(source, &mut |partition, record| {
-                let is_found = eraser.prepare(partition, record)?.is_some_and(|topic_eraser| {
-                    topic_eraser.is_erased(partition, record) || topic_eraser.has_erased_image(partition, record)
-                });
+            log.for_each(source, &mut |stored, record| {
+                let mut is_found = false;
+                for partition in eraser.readers(stored) {
+                    is_found |= eraser.prepare(partition, record)?.is_some_and(|topic_eraser| {
+                        topic_eraser.is_erased(partition, record) || topic_eraser.has_erased_image(partition, record)
+                    });
+                }
                 self.count(LOG, is_found, |mentions| mentions.is_in_record(record));
                 Ok(())
             })?;

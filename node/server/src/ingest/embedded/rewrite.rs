@@ -59,6 +59,7 @@ impl LocalLog for EmbeddedLog {
     }
 
     fn trim(&self, partition: PartitionId, needed_from: Offset, cutoff: Timestamp) -> Result<u64, LogError> {
+        let partition = self.origins.stored(partition);
         let file = &self.shared.file;
         let batch = file.read(|database| trim::next_batch(database, partition, needed_from, cutoff));
         let offsets = batch.map_err(|error| self.failed(&error))?;

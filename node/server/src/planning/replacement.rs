@@ -1,0 +1,97 @@
+//! Plans the replacement of sources: which are replaced without being named, whether they can be, and what the user
+//! must know about their successors.
+
+use std::collections::BTreeSet;
+
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_protocol::backfill::BackfillRequest;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::past::PastEvents;
+use super::{ChangePlanner, ChangeRequest, PlannedChange};
+
+impl ChangePlanner {
+    /// The sources that the change alters in keys on which state depends, but that have never accepted an event.
+    pub(super) async fn implied_replacements(&self, served: &Plan, change: &ChangeRequest) -> BTreeSet<String> {
+        let level = self.services.plans.format_level();
+        let request = BackfillRequest { replace: change.replace.clone(), ..BackfillRequest::default() };
+        if level < FormatLevel::SOURCE_CHANGES || change.definitions.plan_backfill(&request, served, level).is_ok() {
+            return BTreeSet::new();
+        }
+
+        let Ok(past) = PastEvents::list(&self.services, served).await else { return BTreeSet::new() };
+        let of_events = served.sources.followed().filter(|(_, source)| !source.has_segments());
+        let idle = of_events.filter(|(id, source)| past.clock(*id, source) == Timestamp::MIN);
+        change.definitions.needed_replacements(&request, served, level, idle.map(|(_, source)| source.name.clone()))
+    }
+
+    /// Refuses to let a successor share a log that cannot be read.
+    pub(super) fn check_replaced(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
+        for (successor, predecessor) in replacements(served, target) {
+            if !target.sources.continues(successor, predecessor) {
+                continue;
+            }
+            let source = &served.sources[predecessor];
+            let advice = format!("run `featuregrid sources resume {}` before you replace it", source.name);
+            if source.stop_offsets().is_some() {
+                return Err(ClassifiedError::refused(format!("`{}` is stopped; {advice}", source.name)));
+            }
+            self.services.require_readable(served, predecessor).map_err(|error| error.context(advice))?;
+        }
+        Ok(())
+    }
+}
+
+/// The sources of events that `target` adds in the place of others, each with its predecessor.
+pub(super) fn replacements<'p>(
+    served: &Plan,
+    target: &'p Plan,
+) -> impl Iterator<Item = (SourceId, SourceId)> + use<'p> {
+    let added = target.sources.with_ids().skip(served.sources.len());
+    added.filter(|(_, source)| !source.is_derived()).filter_map(|(id, source)| Some((id, source.predecessor()?)))
+}
+
+/// The time of the newest event that the successor of `source` lacks because it inherits no imports.
+pub(super) fn newest_imported(source: &SourcePlan) -> Timestamp {
+    source.past.import.as_ref().map_or(Timestamp::MIN, |import| import.until() - Span::TICK)
+}
+
+/// How a successor gets the events that only its `predecessor` has stored.
+pub(super) fn import_advice(predecessor: &SourcePlan) -> String {
+    let name = &predecessor.name;
+    let files = format!("history/source={}", predecessor.stored_name());
+    let imports = if predecessor.past.import.is_some() { ", and the files of its earlier imports" } else { "" };
+    format!(
+        "after the switch, `featuregrid import {name}` can add the old source's history, {files} in the store{imports}"
+    )
+}
+
+/// Says what each successor does not take over.
+pub(super) fn add_warnings(planned: &mut PlannedChange) {
+    for (successor, predecessor) in replacements(&planned.served, &planned.target) {
+        let before = &planned.served.sources[predecessor];
+        let after = &planned.target.sources[successor];
+        let name = &after.name;
+        if planned.target.sources.continues(successor, predecessor) {
+            planned.warnings.push(format!(
+                "`{name}` reads its topic again, without the records that `dlq replay` has appended; an original that is still refused becomes a dead letter again, which you can replay after the switch"
+            ));
+            if after.past.newest_deleted > Timestamp::MIN {
+                planned.warnings.push(format!(
+                    "`{name}` cannot read the events up to {} from its topic again, so longer windows have partial coverage; {}",
+                    after.past.newest_deleted,
+                    import_advice(before)
+                ));
+            }
+        } else {
+            planned.losses.push(format!(
+                "`{name}` gets only the events of topic `{}`, and none of `{}`, and its sinks begin anew; to keep its past, move it instead (docs/operate/sources.md)",
+                after.topic,
+                before.bound_topic()
+            ));
+        }
+    }
+}

@@ -26,7 +26,7 @@ use crate::report::{InvariantViolation, RunReport};
 use crate::scenarios::{self, Scenario, erasure};
 use crate::windows::golden::{self, GoldenError};
 use crate::world::{self, recording::RunRecording};
-use crate::{changes, derived, tables, truncation};
+use crate::{changes, derived, replacement, tables, truncation};
 
 /// Run the deterministic cluster simulator.
 #[derive(Debug, Parser)]
@@ -188,6 +188,7 @@ fn run_recorded<'t>(
         name if name == erasure::TABLES.name => tables::run_erasures(plan.seed, trace),
         name if name == erasure::CHANGES.name => changes::run_erasures(plan.seed, trace),
         name if name == derived::SCENARIO.name => derived::run(plan.seed, trace),
+        name if name == replacement::SCENARIO.name => replacement::run(plan.seed, trace),
         name if name == truncation::SCENARIO.name => truncation::run(plan.seed, trace),
         _ => world::run_recorded(plan, trace, recording),
     };
@@ -334,6 +335,7 @@ fn all_scenarios() -> impl Iterator<Item = Scenario> {
         tables::SCENARIO,
         changes::SCENARIO,
         derived::SCENARIO,
+        replacement::SCENARIO,
         truncation::SCENARIO,
     ])
 }

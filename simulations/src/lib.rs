@@ -8,8 +8,8 @@
 //! records for the ingest benchmarks, [`served`] the served values that training sets are compared with. [`windows`]
 //! tests random definitions against the reference implementation. [`model`] is an exhaustive model checker for
 //! ownership. [`tables`] has a world of its own for the loaders of tables, [`changes`] one for rows that change,
-//! [`derived`] one for derived sources, and [`truncation`] one for a log that loses records. [`shrink`] reduces a
-//! failing plan, and [`timeline`] is the report of one run.
+//! [`derived`] one for derived sources, [`replacement`] one for replaced sources, and [`truncation`] one for a log that
+//! loses records. [`shrink`] reduces a failing plan, and [`timeline`] is the report of one run.
 
 pub mod changes;
 pub mod cli;
@@ -21,6 +21,7 @@ mod loaders;
 pub mod model;
 pub mod plan;
 pub mod random;
+pub mod replacement;
 pub mod report;
 pub mod scenarios;
 pub mod served;

@@ -68,6 +68,17 @@ def test_resumed_sources_are_right_or_flagged(seeds):
     assert result["violations"] == 0 and result["marks"].keys() >= {"stops", "mirrors", "gaps"}
 
 
+def test_node_fences_its_earlier_process_after_a_late_renewal():
+    assert result_of("sim", "run", "sources", "--seeds", "288..289")["violations"] == 0
+
+
+@sizes("seeds", "0..10", soak="0..300")
+def test_replaced_source_counts_each_event_once(seeds):
+    result = result_of("sim", "run", "replacement", "--seeds", seeds)
+    marks = {"replacements", "switches", "cancellations", "rebuilds", "replays", "retries", "restarts", "refusals"}
+    assert result["violations"] == 0 and result["marks"].keys() >= marks
+
+
 def test_equal_seeds_give_equal_traces():
     once, twice = (result_of("sim", "run", "all", "--seeds", "0..3")["trace_hash"] for _ in range(2))
     assert once == twice
@@ -83,7 +94,7 @@ def test_every_mutation_is_found():
     splits = [f"h{trace}_[a-z_]+" for trace in range(1, 6)]
     lookups = [f"l{trace}_[a-z_]+" for trace in (1, 2, 3, 5, 6, 7, 8, 10, 11, 12)]
     erasures = [f"x{trace}_[a-z_]+" for trace in (1, 2, 3, 4, 5, 8)]
-    moves = [f"m{trace}_[a-z_]+" for trace in range(1, 6)]
+    moves = [f"m{trace}_[a-z_]+" for trace in range(1, 9)]
     for name in [*replicas.split(), *sinks, *faults, *splits, *lookups, *erasures, *moves]:
         assert re.search(f"^{name} +detected", output, re.MULTILINE), name
 

@@ -165,6 +165,10 @@ impl NodeCalls {
         Ok(within(CALL_TIMEOUT, self.admin("read")?.get_status(v1::GetStatusRequest {})).await?)
     }
 
+    pub(crate) async fn sources(&self) -> Result<Vec<v1::SourceState>, PageError> {
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.list_sources(v1::ListSourcesRequest {})).await?.sources)
+    }
+
     /// The cluster members; empty for a single node.
     pub(crate) async fn members(&self) -> Result<Vec<v1::Member>, PageError> {
         Ok(within(CALL_TIMEOUT, self.admin("read")?.get_members(v1::GetMembersRequest {})).await?.members)

@@ -10,6 +10,7 @@ mod explain;
 mod tiles;
 mod sample;
 mod events;
+mod sources;
 mod cluster;
 mod dead_letters;
 mod sinks;
@@ -22,7 +23,7 @@ use crate::view::frame::ConsolePage;
 type PageResult = Result<ConsolePage, PageError>;
 
 /// The pages that need the role `read`. The overview has the empty name.
-const OF_READ: [&str; 6] = ["", "catalog", "feature", "definitions", "search", "cluster"];
+const OF_READ: [&str; 7] = ["", "catalog", "feature", "definitions", "search", "sources", "cluster"];
 /// The pages that need the role `operate`, because they show keys, values or payloads.
 const OF_OPERATE: [&str; 6] = ["entity", "explain", "sample", "events", "dead-letters", "sinks"];
 
@@ -34,6 +35,7 @@ pub(crate) async fn page(name: &str, calls: &NodeCalls, query: &PageQuery) -> Pa
         "feature" => feature::page(calls, query).await,
         "definitions" => definitions::page(calls, query).await,
         "search" => search::page(calls, query).await,
+        "sources" => sources::page(calls, query).await,
         "cluster" => cluster::page(calls, query).await,
         "entity" => entity::page(calls, query).await,
         "explain" => explain::page(calls, query).await,

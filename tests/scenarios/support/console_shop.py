@@ -103,6 +103,7 @@ READ_PAGES = {
     "feature": "feature?view=spend&feature=total_24h",
     "definitions": "definitions",
     "search": "search?q=total",
+    "sources": "sources",
     "cluster": "cluster",
 }
 OPERATE_PAGES = {

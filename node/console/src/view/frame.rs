@@ -6,11 +6,12 @@ use super::parts::{heading, sentence};
 use crate::error::PageError;
 
 /// The link and the label of each tab, and the pages that belong to it.
-const TABS: [(&str, &str, &[&str]); 7] = [
+const TABS: [(&str, &str, &[&str]); 8] = [
     ("./", "Overview", &[""]),
     ("catalog", "Catalog", &["catalog", "feature", "sample", "definitions"]),
     ("entity", "Entity", &["entity", "explain"]),
     ("events", "Events", &["events"]),
+    ("sources", "Sources", &["sources"]),
     ("cluster", "Cluster", &["cluster"]),
     ("dead-letters", "Dead letters", &["dead-letters"]),
     ("sinks", "Sinks", &["sinks"]),

@@ -19,7 +19,7 @@ pub(crate) enum StatusTone {
 impl StatusTone {
     fn of(state: &str) -> Self {
         match state {
-            "alive" | "running" | "ready" | "counted" | "decoded" | "equal" | "PRESENT" => Self::Good,
+            "alive" | "running" | "reading" | "ready" | "counted" | "decoded" | "equal" | "PRESENT" => Self::Good,
             "down" | "stopped" | "refused" | "halted" | "different" | "drifted" | "OVERFLOW" => Self::Bad,
             "suspect" | "leaving" | "waiting" | "holding_ingest" | "incomplete" | "rejected" | "no answer" => {
                 Self::Warning

@@ -9,6 +9,7 @@ tables/       the same for tables: their files, model and comparisons
 lookups/      the same for a derived source
 orders/       the same for rows that change
 checkouts/    the same for a derived source that looks up orders
+clicks/       the same for a source that is removed, replaced and moved
 erasures      what must be gone when an erasure is complete
 actions/      what a user does
 generator     the state machine that turns a seed into steps

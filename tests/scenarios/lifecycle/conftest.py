@@ -8,7 +8,7 @@ from python_package import import_package
 from servers import PROGRAM
 from shifted_clock import library
 
-from .deployment import OneNode, ThreeNodes
+from .deployment import OneNode, OneNodeWithKafka, ThreeNodes
 from .runner import Runner
 from .soak import IGNORED
 
@@ -24,6 +24,11 @@ def prepared(caplog):
 @pytest.fixture
 def one_node(servers):
     return Runner(lambda: OneNode(servers.path("cycle"), PROGRAM), IGNORED)
+
+
+@pytest.fixture
+def kafka_node(servers, kafka):
+    return Runner(lambda: OneNodeWithKafka(servers.path("cycle"), PROGRAM, kafka), IGNORED)
 
 
 @pytest.fixture

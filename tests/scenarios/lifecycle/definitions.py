@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from .checkouts.definitions import CheckoutLookups, add_checkouts
+from .clicks.definitions import ClickSource, add_clicks
 from .lookups.definitions import add_derived_source
 from .orders.definitions import add_orders
 from .tables.definitions import ENTITY, KEY
@@ -147,6 +148,7 @@ class Definitions:
     order_views: dict = field(default_factory=dict)
     has_order_records: bool = False
     checkouts: CheckoutLookups | None = None
+    clicks: ClickSource | None = None
     sink_files_every: str = "1m"
 
     def join_keys(self):
@@ -178,6 +180,7 @@ class Definitions:
         add_derived_source(document, self, SOURCE)
         add_orders(document, self)
         add_checkouts(document, self)
+        add_clicks(document, self.clicks)
         sinks = {name: sink.document(self.sink_files_every) for name, sink in self.sinks.items()}
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 

@@ -1,4 +1,4 @@
-"""The running program: one node with its own log and a folder as its store, or three nodes with Kafka and S3."""
+"""The running program: one node with a folder as its store, with or without Kafka, or three nodes with Kafka and S3."""
 
 import base64
 import contextlib
@@ -66,6 +66,8 @@ class Deployment(contextlib.ExitStack):
     clock of the nodes, on `first_day` or later, and every read names it.
     """
 
+    kafka = None
+
     def __init__(self, folder, program):
         super().__init__()
         folder.mkdir()
@@ -95,6 +97,12 @@ class Deployment(contextlib.ExitStack):
 
     def path(self, name):
         return self.folder / f"{next(self.numbers)}-{name}"
+
+    def new_store(self):
+        return f"file://{self.path('store')}"
+
+    def objects(self):
+        return self.folder / self.store.rsplit("/", 1)[1]
 
     def write(self, name, text):
         path = self.path(name)
@@ -225,12 +233,6 @@ class OneNode(Deployment):
         self.seconds_ahead = midnight + 12 * HOUR - int(time.time())
         self.clock.set_ahead(self.seconds_ahead)
 
-    def new_store(self):
-        return f"file://{self.path('store')}"
-
-    def objects(self):
-        return self.folder / self.store.rsplit("/", 1)[1]
-
     def log_flags(self):
         return []
 
@@ -243,28 +245,22 @@ class OneNode(Deployment):
         return Receipt(done.partition, done.offset, done.late, done.warning)
 
 
-class ThreeNodes(Deployment):
-    """The S3 server refuses a shifted clock. So the model's days are in the past, and are the timestamps of records."""
+class WithKafka(Deployment):
+    """The servers refuse a shifted clock. So the model's days are in the past, and are the timestamps of records."""
 
-    size = 3
-
-    def __init__(self, folder, program, kafka, s3):
+    def __init__(self, folder, program, kafka):
         super().__init__(folder, program)
-        self.kafka, self.s3 = kafka, s3
+        self.kafka = kafka
         topic = Topic(kafka, 2, {"retention.ms": "-1"})
         self.topic = topic.name
         self.table_topics = {}
         self.producer = Producer(topic.client)
         self.store = self.new_store()
-        self.seeds = [free_address() for _ in range(self.size)]
-        self.env["FEATUREGRID_GOSSIP__KEYS"] = base64.b64encode(secrets.token_bytes(32)).decode()
         self.today = int(time.time()) // DAY * DAY
         self.first_day = self.today - 90 * DAY
 
     def flags(self, number):
-        gossip = ["--name", f"node-{number}", "--gossip", self.seeds[number], "--seeds", ",".join(self.seeds)]
-        kafka = [*self.log_flags(), "--dead-letters", f"{self.topic}-dead"]
-        return [*super().flags(number), *gossip, "--gossip-profile", "mid", *kafka]
+        return [*super().flags(number), *self.log_flags(), "--dead-letters", f"{self.topic}-dead"]
 
     def log_flags(self):
         return ["--brokers", self.kafka.address]
@@ -272,6 +268,37 @@ class ThreeNodes(Deployment):
     def create_topic(self, name):
         if name not in self.table_topics:
             self.table_topics[name] = Topic(self.kafka, 2, {"retention.ms": "-1"}, f"{self.topic}-{name}")
+
+    def begin_day(self, midnight):
+        pass
+
+    def append(self, text, user, now):
+        partition, reports = sum(user.encode()) % 2, []
+        self.note("produce", f"partition={partition}", f"timestamp={iso(now)}", text)
+        options = {"partition": partition, "timestamp": now * 1000, "on_delivery": lambda *it: reports.append(it)}
+        self.producer.produce(self.topic, text, user, **options)
+        self.producer.flush(PATIENCE_SECONDS)
+        [(error, record)] = reports
+        assert not error, error
+        return Receipt(partition, record.offset())
+
+
+class OneNodeWithKafka(WithKafka):
+    size = 1
+
+
+class ThreeNodes(WithKafka):
+    size = 3
+
+    def __init__(self, folder, program, kafka, s3):
+        self.s3 = s3
+        super().__init__(folder, program, kafka)
+        self.seeds = [free_address() for _ in range(self.size)]
+        self.env["FEATUREGRID_GOSSIP__KEYS"] = base64.b64encode(secrets.token_bytes(32)).decode()
+
+    def flags(self, number):
+        gossip = ["--name", f"node-{number}", "--gossip", self.seeds[number], "--seeds", ",".join(self.seeds)]
+        return [*super().flags(number), *gossip, "--gossip-profile", "mid"]
 
     def start(self):
         super().start()
@@ -283,21 +310,8 @@ class ThreeNodes(Deployment):
 
         until("the nodes know each other, and each range is at its place", is_settled)
 
-    def begin_day(self, midnight):
-        pass
-
     def new_store(self):
         return f"{self.s3.url}/{self.topic}-{next(self.numbers)}"
 
     def objects(self):
         return self.s3.files / self.store.rsplit("/", 1)[1]
-
-    def append(self, text, user, now):
-        partition, reports = sum(user.encode()) % 2, []
-        self.note("produce", f"partition={partition}", f"timestamp={iso(now)}", text)
-        options = {"partition": partition, "timestamp": now * 1000, "on_delivery": lambda *it: reports.append(it)}
-        self.producer.produce(self.topic, text, user, **options)
-        self.producer.flush(PATIENCE_SECONDS)
-        [(error, record)] = reports
-        assert not error, error
-        return Receipt(partition, record.offset())

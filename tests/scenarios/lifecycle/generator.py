@@ -15,12 +15,15 @@ from .actions import (
     BESIDE_ERASED_ROWS,
     BESIDE_ERASURES,
     BESIDE_ORDERS,
+    BESIDE_SOURCES,
     CHECKOUT_ACTIONS,
     CLIENT_ACTIONS,
     ERASURE_ACTIONS,
     LOOKUP_ACTIONS,
     ORDER_ACTIONS,
+    SOURCE_ACTIONS,
     TABLE_ACTIONS,
+    AddClicks,
     AddOrders,
     AddTable,
     Apply,
@@ -31,6 +34,7 @@ from .actions import (
     Late,
     OnTime,
     PushRows,
+    SendClicks,
     SetCheckoutLookup,
     SetLookup,
     WriteOrders,
@@ -133,6 +137,14 @@ class WithClients(LifeCycle):
         return [it for step in steps for it in (step, ClientRead())]
 
 
+class WithSources(LifeCycle):
+    """A second source is removed, replaced and moved, and the first one is stopped."""
+
+    first_steps = (*LifeCycle.first_steps, SendClicks(), AddClicks())
+    checks_views = False
+    checks_tables = False
+
+
 class WithErasures(LifeCycle):
     """Each seed has one of its subclasses, so that its few steps meet in the same data."""
 
@@ -228,6 +240,10 @@ for machine_class in (ErasingEvents, ErasingRows, ErasingOrders, ErasingLookups)
 of_checkouts = [action for action in CHECKOUT_ACTIONS for _ in range(action.weight)]
 for number, action in enumerate([*of_checkouts, *BESIDE_CHECKOUTS]):
     add_rule(WithCheckouts, action, f"{action.__name__}_{number}")
+
+of_sources = [action for action in SOURCE_ACTIONS for _ in range(action.weight)]
+for number, action in enumerate([*of_sources, *BESIDE_SOURCES]):
+    add_rule(WithSources, action, f"{action.__name__}_{number}")
 
 for number, action in enumerate([*CLIENT_ACTIONS, *BESIDE_CLIENTS]):
     add_rule(WithClients, action, f"{action.__name__}_{number}")

@@ -12,6 +12,7 @@ from .actions.checkouts import refill_checkouts
 from .actions.lookups import Refill
 from .checkouts.checks import check_checkout_refill, check_checkouts
 from .checks import check_definitions, check_reads, view_checks
+from .clicks.checks import check_clicks
 from .definitions import MINUTE
 from .erasures import check_erasures
 from .lookups.checks import check_derived_refill, check_derived_source
@@ -102,6 +103,7 @@ def checks(world, turn, of_views=True, of_tables=True, of_orders=True):
     views = [lambda: check_reads(world), *(view_checks(world, turn) if of_views else [])]
     views.append(lambda: check_derived_source(world, with_training=of_views))
     views.append(lambda: check_checkouts(world, with_training=of_orders))
+    views.append(lambda: check_clicks(world))
     tables = [lambda: check_table_reads(world), *(table_checks(world) if of_tables else [])]
     return [*tables, *order_checks(world, with_history=of_orders), *views]
 

@@ -11,6 +11,7 @@ from python_package import import_package
 
 from .checkouts.definitions import PRICED
 from .checkouts.model import Checkouts
+from .clicks.model import Clicks
 from .definitions import HOUR, USER
 from .deployment import FIRST_RANGES, REPAIR, until
 from .lookups.definitions import DERIVED
@@ -57,6 +58,8 @@ class World:
         self.lookups = Lookups()
         self.orders = Orders()
         self.checkouts = Checkouts()
+        self.clicks = Clicks()
+        self.click_topic = None
         self.counts = Counter()
         self.replies = []
         # The objects that the janitor may delete by their age.
@@ -168,8 +171,8 @@ class World:
 
     def catch_up(self):
         """Waits until the node has read what was produced to Kafka. A push has waited by itself."""
-        if self.deployment.size > 1:
-            self.deployment.call("GetDigest", at_log_end=True)
+        if self.deployment.kafka:
+            self.despite_crash(lambda: self.deployment.call("GetDigest", at_log_end=True))
 
     def settle(self):
         """Waits for the end of the detached backfill, and returns that end."""

@@ -14,6 +14,7 @@ from .overlaps import (
     Crash,
     CrashAtSegment,
     CrashWithCheckouts,
+    CrashWithClicks,
     CrashWithLookups,
     CrashWithOrders,
     CrashWithTable,
@@ -32,6 +33,7 @@ from .overlaps import (
     Repair,
     RepairCheckouts,
 )
+from .sources import AddClicks, EraseVisitor, MoveClicks, RemoveClicks, ReplaceClicks, SendClicks, StopPayments
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
     DeleteFile,
@@ -77,6 +79,12 @@ BESIDE_CHECKOUTS = (
 # They are not among `ACTIONS`, so that other sequences need neither Go nor Java.
 CLIENT_ACTIONS = (*[ClientPush] * 4, *[CrashWithClient] * 2)
 BESIDE_CLIENTS = (*[Apply] * 4, Import, Rebuild, Replay, Midnight, Restart, Restore, Split, Evict, CopyStore, Crash)
+# They are not among `ACTIONS`, because they need Kafka.
+SOURCE_ACTIONS = (
+    *(SendClicks, AddClicks, RemoveClicks, ReplaceClicks, MoveClicks),
+    *(StopPayments, EraseVisitor, CrashWithClicks),
+)
+BESIDE_SOURCES = (OnTime, Late, Apply, Rebuild, Import, Midnight, Restart, Restore, Split, CopyStore)
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),

@@ -131,7 +131,7 @@ class PushMany(ViewAction):
         deployment, model = world.deployment, world.model
         events = [model.new_event(USERS[self.user], model.now - 1 - age * MINUTE) for age in (0, self.minutes)]
         events.append(events[0])
-        if deployment.size > 1:
+        if deployment.kafka:
             # There, the model chooses the partition and the timestamp of each record.
             for event in events:
                 send(world, event)

@@ -18,6 +18,7 @@ from .lookups import LookupAction, Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Split
 from .order_changes import AddOrders, ChangeOrderViews, RemoveOrders
 from .order_rows import CompareOrders, DeleteOrders, RepeatOrders, SpoilOrders, WriteOrders
+from .sources import AddClicks, RemoveClicks, ReplaceClicks
 from .table_changes import AddTable, ChangeTable, RemoveTable, RenameTable
 from .table_sources import PushRows, ReplaceDay, SyncTable, WriteFile
 
@@ -60,6 +61,10 @@ class Crash(Action):
     def await_moment(self, node, awaited):
         """The event `awaited` is set when the action waits for the crash."""
         time.sleep(self.millis / 1000)
+
+
+class CrashWithClicks(Crash):
+    during: Action = action_among(ReplaceClicks, ReplaceClicks, AddClicks, RemoveClicks)
 
 
 class Panic(Action):

@@ -88,22 +88,28 @@ fn warning(shape: ListShape, cells: &[&str]) -> String {
 }
 
 #[test]
-fn numbers_with_all_digits_of_numpy_get_a_warning() {
-    for cell in ["[0.5 0.33333333]", "[1.23456789e-09 1.e+00]", "[0.33333333]"] {
-        assert!(warning(FLOATS, &["[0.5 2. ]", cell]).contains("NumPy rounds"), "{cell}");
+fn floats_of_numpy_get_a_warning() {
+    for cell in ["[0.5 2. ]", "[0.1234567 0.7654321]", "[1.e+08]", "[2.]", "[0.33333333]"] {
+        assert!(warning(FLOATS, &[cell]).contains("NumPy rounds"), "{cell}");
     }
-    for cell in ["[0.5 2. ]", "[0.33333333, None]", "[0.33333333, NULL]", "{0.33333333,2}"] {
+    for cell in ["[1.7e+09 1.7e+09]", "[1.2345678e+09]"] {
+        assert!(warning(INTS, &[cell]).contains("NumPy rounds"), "{cell}");
+    }
+    for cell in ["[0.5]", "[1 2]", "[np.float64(0.33333333)]", "[0.33333333, None]", "{0.33333333,2}"] {
         assert_eq!(warning(FLOATS, &[cell]), "", "{cell}");
     }
+    assert_eq!(warning(INTS, &["[ 1. nan]"]), "");
 }
 
 #[test]
-fn unquoted_texts_get_a_warning_until_a_quote_shows_a_newer_duckdb() {
-    for cells in [["[Paris, Texas]", "[a]"], ["[1, 2]", "[]"], ["['q', r]", "[a, b]"]] {
+fn unquoted_texts_get_a_warning() {
+    for cells in
+        [["[Paris, Texas]", "[]"], ["[1, 2]", "[]"], ["['Til, Death']", "[a, b]"], ["[ a]", "[]"], ["[NULL]", "[]"]]
+    {
         assert!(warning(TEXTS, &cells).contains("DuckDB before 1.3"), "{cells:?}");
     }
-    for cells in [["[a, b]", "['Paris, Texas', c]"], ["[a]", "[]"], ["{a,b}", "['a', 'b']"]] {
-        assert_eq!(warning(TEXTS, &cells), "", "{cells:?}");
-    }
+    let records = ListShape::Members(vec![("item".to_owned(), ItemKind::Typed(ValueType::Text))]);
+    assert!(warning(records, &["[{'item': a}]"]).contains("DuckDB before 1.3"));
+    assert_eq!(warning(TEXTS, &["{a,b}", "['a', 'b']", "['Paris, Texas']"]), "");
     assert_eq!(warning(INTS, &["[1, NULL]"]), "");
 }

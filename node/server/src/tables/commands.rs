@@ -333,7 +333,7 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
     }
     if let Some(TimeRange { oldest, newest }) = ledger.unfollowed.last().filter(|period| is_recent(period.newest)) {
         warnings.push(format!(
-            "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags; it did not follow the topic then, and cannot tell a transaction marker from a record that compaction has removed; leave the flagged rows out of training sets"
+            "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags; it has found a gap in the offsets of that time, and cannot tell a transaction marker from a record that compaction has removed; leave the flagged rows out of training sets"
         ));
     }
     warnings

@@ -86,7 +86,7 @@ impl HistoryFindings {
     /// Adds the warnings about rows whose computed values may differ from the served ones.
     fn warn_of_differences(&self, warnings: &mut Vec<String>) {
         warnings.extend(self.other_definitions.iter().map(|(index, rows)| {
-            format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
+            format!("{rows} rows were served under other definitions (control index {index}), or by a source that was replaced since; their values may differ from the served ones")
         }));
         warnings.extend(self.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
         if self.served_while_staged > 0 {

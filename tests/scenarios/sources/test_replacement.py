@@ -177,20 +177,40 @@ def test_events_that_the_topic_has_lost_are_flagged_until_the_old_history_is_imp
     history = shop.folder / "history/source=clicks"
     node.command("import", "clicks", history, "--until", iso(until_time / 1000), "--complete", *WAIT)
     assert read(node, "clicked") == 3 and not is_partial(node, "clicked")
+    assert "earlier imports" in replace(shop, node, check=False).stderr
 
 
-def test_other_topic_gives_a_source_without_a_past(servers, kafka):
+def test_other_topic_has_a_gap_before_its_first_record(servers, kafka):
     shop = TwoTopics(servers, kafka)
     node = shop.node(*HISTORY)
     send(shop.clicks, USERS * 3)
     await_count(node, "clicked", 3)
     send(Topic(kafka, 3, name="taps"))
-    done = replace(shop, node, *WAIT, change={"sources": {"clicks": {"kafka": {"topic": "taps"}}}})
-    assert "only the events of topic `taps`" in done.stderr and read(node, "clicked") == 1
+    change = {"sources": {"clicks": {"kafka": {"topic": "taps"}}}}
+    assert "--allow-gap" in replace(shop, node, change=change, check=False).stderr
+    node.command("sources", "stop", "clicks")
+    assert "sources resume clicks" in replace(shop, node, "--allow-gap", change=change, check=False).stderr
+    resume(node, "clicks")
+
+    done = replace(shop, node, "--allow-gap", *WAIT, change=change)
+    assert "only the events of topic `taps`" in done.stderr
+    assert read(node, "clicked") == 1 and is_partial(node, "clicked")
     shop.clicks.delete()
     node.kill()
     node.start().ready()
     assert state_of(node, "clicks")["topic"] == "taps" and read(node, "clicked", "--max-staleness", "5s") == 1
+
+
+def test_features_with_partial_coverage_lose_no_events_unasked(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    await_count(node, "clicked", 1)
+    node.command("sources", "stop", "clicks")
+    shop.clicks.delete()
+    Topic(kafka, 2, name="clicks")
+    resume(node, "clicks", "--allow-gap")
+    assert is_partial(node, "clicked") and "--allow-gap" in replace(shop, node, check=False).stderr
 
 
 def test_resumed_source_can_be_replaced(servers, kafka):

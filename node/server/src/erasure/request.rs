@@ -56,7 +56,7 @@ impl ErasureService {
             requested,
             key_count: checked.keys.len(),
             views: views.map(|view| view.name.clone()).collect(),
-            sources: sources.iter().map(|source| source.name.clone()).collect(),
+            sources: Vec::from_iter(BTreeSet::from_iter(sources.iter().map(|source| source.name.clone()))),
             warnings: [
                 checked.warnings,
                 unknown,

@@ -464,25 +464,24 @@ impl<'a> BackfillDraft<'a> {
                 self.warnings.push(truncation_warning(&source.name));
             }
         }
-        self.add_successors(target);
+        self.add_successors(target).await?;
         self.add_lost_rows(target).await?;
         Ok(earliest)
     }
 
     /// Records what the successors of replaced sources lack, and the time by which their features are judged.
-    fn add_successors(&mut self, target: &Plan) {
+    async fn add_successors(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         for (successor, predecessor) in replacement::replacements(self.served, target) {
-            if !target.sources.continues(successor, predecessor) {
-                continue;
-            }
             let newest_imported = replacement::newest_imported(&self.served.sources[predecessor]);
+            let left_behind = replacement::newest_left_behind(self.services, self.served, target, successor).await?;
             let source = self.source(successor);
-            source.newest_missing = source.newest_missing.max(newest_imported);
+            source.newest_missing = source.newest_missing.max(newest_imported).max(left_behind);
             // The clock of the predecessor may be the mistake that is being corrected.
             for id in target.sources.ids().filter(|id| target.sources.root_source(*id) == successor) {
                 self.source(id).clock = clock::wall();
             }
         }
+        Ok(())
     }
 
     /// Records which new tables and sources with `row_key` begin with partial coverage.
@@ -676,6 +675,7 @@ impl<'a> BackfillDraft<'a> {
             return Ok(());
         }
 
+        replacement::check_lost_events(self.served, target)?;
         self.check_replaced_table(target)?;
         self.check_unrequested_rebuilds(target)?;
         self.check_whole_features(target)
@@ -729,17 +729,8 @@ impl<'a> BackfillDraft<'a> {
                 target.source_of(view).name,
                 target.feature_coverage().newest_missing(view.source, target.index)
             );
-            let root = &target.sources[target.sources.root_source(view.source)];
             let view = &view.name;
             let feature = &feature.name;
-            if let Some(predecessor) = root.predecessor().filter(|_| root.awaits_takeover()) {
-                return Err(ClassifiedError::refused(format!(
-                    "`{view}:{feature}` is whole, and would become partial, because `{}` cannot read the events up to {} from its topic again; add --allow-gap, and {}",
-                    root.name,
-                    root.past.newest_deleted,
-                    replacement::import_advice(&self.served.sources[predecessor])
-                )));
-            }
             let Some(before) = renamed_from else {
                 return Err(ClassifiedError::refused(format!(
                     "`{view}:{feature}` is whole, and would become partial: {why}; import them, or add --allow-gap"

@@ -2,8 +2,11 @@
 //! must know about their successors.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
@@ -12,6 +15,8 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::past::PastEvents;
 use super::{ChangePlanner, ChangeRequest, PlannedChange};
+use crate::ingest::log_start::topic_start;
+use crate::services::NodeServices;
 
 impl ChangePlanner {
     /// The sources that the change alters in keys on which state depends, but that have never accepted an event.
@@ -28,12 +33,10 @@ impl ChangePlanner {
         change.definitions.needed_replacements(&request, served, level, idle.map(|(_, source)| source.name.clone()))
     }
 
-    /// Refuses to let a successor share a log that cannot be read.
+    /// Refuses to replace a source that cannot be read. Its successor may share its log, and lookups of its views wait
+    /// for its ends until the switch.
     pub(super) fn check_replaced(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
-        for (successor, predecessor) in replacements(served, target) {
-            if !target.sources.continues(successor, predecessor) {
-                continue;
-            }
+        for (_, predecessor) in replacements(served, target) {
             let source = &served.sources[predecessor];
             let advice = format!("run `featuregrid sources resume {}` before you replace it", source.name);
             if source.stop_offsets().is_some() {
@@ -59,14 +62,60 @@ pub(super) fn newest_imported(source: &SourcePlan) -> Timestamp {
     source.past.import.as_ref().map_or(Timestamp::MIN, |import| import.until() - Span::TICK)
 }
 
-/// How a successor gets the events that only its `predecessor` has stored.
-pub(super) fn import_advice(predecessor: &SourcePlan) -> String {
+/// A time that no event exceeds which only the old topic has, if `successor` reads another one.
+pub(super) async fn newest_left_behind(
+    services: &NodeServices,
+    served: &Plan,
+    target: &Plan,
+    successor: SourceId,
+) -> Result<Timestamp, ClassifiedError> {
+    let source = &target.sources[successor];
+    let Some(predecessor) = source.predecessor().filter(|id| !target.sources.continues(successor, *id)) else {
+        return Ok(Timestamp::MIN);
+    };
+    let past = PastEvents::list(services, served).await?;
+    if past.clock(predecessor, &served.sources[predecessor]) == Timestamp::MIN {
+        return Ok(Timestamp::MIN);
+    }
+
+    let open_log = Arc::clone(&services.open_log);
+    let plan = target.clone();
+    let start = OutagePolicy::Fail.spawn_request(move || topic_start(&*open_log(&plan)?, successor)).await?;
+    Ok(start + source.max_skew)
+}
+
+/// Refuses a successor whose windows lack events that its predecessor has, even if they have partial coverage already.
+pub(super) fn check_lost_events(served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
+    let now = clock::wall();
+    for (successor, predecessor) in replacements(served, target) {
+        let before = &served.sources[predecessor];
+        let newest_lost = target.sources[successor].past.newest_deleted;
+        if newest_lost <= before.past.newest_deleted && before.past.import.is_none() {
+            continue;
+        }
+        for view in target.views.iter().filter(|view| target.sources.root_source(view.source) == successor) {
+            let coverage = target.feature_coverage();
+            if let Some(feature) = view.features.iter().find(|feature| coverage.whole_from(view, feature) > now) {
+                return Err(ClassifiedError::refused(format!(
+                    "`{}:{}` would lose events and have partial coverage, because `{}` cannot read those up to {newest_lost} from its topic again; add --allow-gap, and {}",
+                    view.name,
+                    feature.name,
+                    before.name,
+                    import_advice(served, before)
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// How a successor gets the events that only its `predecessor`, and earlier sources of that name, have stored.
+fn import_advice(served: &Plan, predecessor: &SourcePlan) -> String {
     let name = &predecessor.name;
-    let files = format!("history/source={}", predecessor.stored_name());
+    let stored = served.sources.iter().filter(|it| it.name == *name && !it.is_purged() && !it.awaits_takeover());
+    let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name()))).join(" or ");
     let imports = if predecessor.past.import.is_some() { ", and the files of its earlier imports" } else { "" };
-    format!(
-        "after the switch, `featuregrid import {name}` can add the old source's history, {files} in the store{imports}"
-    )
+    format!("after the switch, `featuregrid import {name}` can add the old history, {folders} in the store{imports}")
 }
 
 /// Says what each successor does not take over.
@@ -83,7 +132,7 @@ pub(super) fn add_warnings(planned: &mut PlannedChange) {
                 planned.warnings.push(format!(
                     "`{name}` cannot read the events up to {} from its topic again, so longer windows have partial coverage; {}",
                     after.past.newest_deleted,
-                    import_advice(before)
+                    import_advice(&planned.served, before)
                 ));
             }
         } else {

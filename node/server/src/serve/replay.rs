@@ -204,8 +204,9 @@ impl DeadLetterReplay<'_> {
             "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
         ));
         let erased = (erased > 0).then(|| format!("erased keys leave out {erased} of the records"));
-        let unread =
-            (unread > 0).then(|| format!("{unread} records are left out, because their source is stopped or removed"));
+        let unread = (unread > 0).then(|| {
+            format!("{unread} records are left out, because their source is stopped, removed or being replaced")
+        });
         twice.into_iter().chain(left_out).chain(erased).chain(unread).collect()
     }
 }

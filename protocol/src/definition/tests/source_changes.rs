@@ -126,8 +126,11 @@ const SUCCESSOR: SourceId = SourceId(2);
 fn replacing(served: &Plan, topic: &str, timestamp: &str) -> Plan {
     let text = with_sources(&["a", "b"]).replace("topic: a", &format!("topic: {topic}"));
     let text = text.replacen("event_timestamp: ts", &format!("event_timestamp: {timestamp}"), 1);
-    let request =
-        BackfillRequest { definitions: text.clone(), replace: ["a".to_owned()].into(), ..BackfillRequest::default() };
+    let request = BackfillRequest {
+        definitions: text.as_str().into(),
+        replace: ["a".to_owned()].into(),
+        ..BackfillRequest::default()
+    };
     let planned = DefinitionSet::of_text(text, "d.yaml").plan_backfill(&request, served, FormatLevel::NEWEST);
     planned.unwrap_or_else(|errors| panic!("{errors}"))
 }

@@ -55,8 +55,8 @@ impl TopicCursor {
 /// How following a topic has ended.
 enum FollowOutcome {
     AtEnd,
-    /// It has stopped before a gap that may have held tombstones. Lookups wait for the position after that gap, so they
-    /// do not see the rows that a comparison then deletes.
+    /// The loader has stopped before a gap that may have held tombstones. Lookups wait for the position after that gap,
+    /// so they do not see the rows that a comparison then deletes.
     BeforeGap,
 }
 

@@ -234,7 +234,10 @@ def test_sinks(servers, kafka, redis):
     with GuideReader(servers, "use/sinks.md", replacements) as guide:
         topics = {name: Topic(kafka, name=name) for name in ("payments", "predictions", "spenders", "minutes")}
         sinks = yaml.safe_load(guide.yaml("Steps"))["sinks"] | yaml.safe_load(guide.yaml("Shape a webhook"))["sinks"]
-        guide.write("definitions.yaml", (ROOT / "docs/examples/fraud.yaml").read_text() + yaml.safe_dump({"sinks": sinks}, sort_keys=False))
+        guide.write(
+            "definitions.yaml",
+            (ROOT / "docs/examples/fraud.yaml").read_text() + yaml.safe_dump({"sinks": sinks}, sort_keys=False),
+        )
         for connection in ("SCORER", "PAGER", "CACHE"):
             guide.run(connection)
         guide.env["FEATUREGRID_SCHEMA_REGISTRY__URL"] = MockRegistry(servers).url

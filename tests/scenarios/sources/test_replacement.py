@@ -180,12 +180,14 @@ def test_events_that_the_topic_has_lost_are_flagged_until_the_old_history_is_imp
     assert "earlier imports" in replace(shop, node, check=False).stderr
 
 
-def test_other_topic_has_a_gap_before_its_first_record(servers, kafka):
+def test_other_topic_has_a_gap_that_later_replacements_keep(servers, kafka):
     shop = TwoTopics(servers, kafka)
     node = shop.node(*HISTORY)
     send(shop.clicks, USERS * 3)
     await_count(node, "clicked", 3)
-    send(Topic(kafka, 3, name="taps"))
+    taps = Topic(kafka, 3, name="taps")
+    taps.produce([{"value": json.dumps(click("old")), "timestamp": millis(-3 * DAY)}])
+    send(taps)
     change = {"sources": {"clicks": {"kafka": {"topic": "taps"}}}}
     assert "--allow-gap" in replace(shop, node, change=change, check=False).stderr
     node.command("sources", "stop", "clicks")
@@ -195,10 +197,24 @@ def test_other_topic_has_a_gap_before_its_first_record(servers, kafka):
     done = replace(shop, node, "--allow-gap", *WAIT, change=change)
     assert "only the events of topic `taps`" in done.stderr
     assert read(node, "clicked") == 1 and is_partial(node, "clicked")
+    replace(shop, node, *WAIT, change=change)
+    assert read(node, "clicked") == 1 and is_partial(node, "clicked")
     shop.clicks.delete()
     node.kill()
     node.start().ready()
     assert state_of(node, "clicks")["topic"] == "taps" and read(node, "clicked", "--max-staleness", "5s") == 1
+
+
+def test_replacement_ends_although_the_old_topic_is_deleted(servers, kafka):
+    shop = TwoTopics(servers, kafka, LOOKUPS)
+    cluster = Cluster(servers, *shop.flags(servers.slow_s3().url), *HISTORY)
+    balanced(cluster)
+    send(shop.clicks)
+    await_count(cluster[0], "clicked", 1)
+    send(Topic(kafka, 2, name="taps"))
+    replace(shop, cluster[0], "--allow-gap", "--detach", change={"sources": {"clicks": {"kafka": {"topic": "taps"}}}})
+    shop.clicks.delete()
+    until("the backfill has ended", lambda: all(it["state"] != "pending" for it in cluster[0].json("sources")))
 
 
 def test_features_with_partial_coverage_lose_no_events_unasked(servers, kafka):

@@ -96,8 +96,12 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
 async fn lost_source(services: &NodeServices, backfill: &BackfillPlan) -> String {
     let NodeServices { progress, .. } = services;
     let sources = &backfill.target.sources;
+    let read = sources.ids().filter(|source| backfill.reads(*source));
+    // Until the switch, lookups of a replaced source's views wait for the ends of its topic.
+    let replaced = read.clone().filter(|id| sources[*id].awaits_takeover()).filter_map(|id| sources[id].predecessor());
+    let needed = Vec::from_iter(read.chain(replaced));
     loop {
-        for source in sources.ids().filter(|source| backfill.reads(*source)) {
+        for &source in &needed {
             let halted = progress.partitions_of(source).into_iter().find_map(|partition| progress.halted(partition));
             let fault = progress.faults.of(sources.root_source(source));
             let deleted = fault.filter(|fault| fault.kind == SourceFaultKind::MissingTopic).map(|fault| fault.why);

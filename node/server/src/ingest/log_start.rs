@@ -55,13 +55,6 @@ pub fn newest_deleted(
     Ok(newest)
 }
 
-/// The log timestamp of the oldest record that `source` has, or the current time if it has none. Blocks.
-pub fn topic_start(log: &dyn EventLog, source: SourceId) -> Result<Timestamp, LogError> {
-    let firsts = log.partitions_of(source)?.into_iter().map(|it| Ok((it, log.bounds(it)?.earliest)));
-    let timestamps = timestamps_at(log, firsts.collect::<Result<_, LogError>>()?)?;
-    Ok(timestamps.into_values().min().unwrap_or_else(clock::wall))
-}
-
 /// Like [`newest_deleted`], for the Kafka topics of the tables and sources with `row_key` among `sources`. A topic that
 /// cannot be read now is left out, because its loader finds the loss too. Blocks.
 pub fn newest_lost_rows(
@@ -106,16 +99,10 @@ pub fn first_records(
     }
 }
 
-/// Reads the log timestamp at each offset that is above 0.
+/// Reads the log timestamp at each offset that is above 0. The current time is used where there is no timestamp.
 fn first_timestamps(log: &dyn EventLog, earliest: &OffsetVector) -> Result<BTreeMap<PartitionId, Timestamp>, LogError> {
-    timestamps_at(log, earliest.0.clone().into_iter().filter(|(_, first)| *first > 0).collect())
-}
-
-/// Reads the log timestamp at each of these offsets. The current time is used where there is no timestamp.
-fn timestamps_at(
-    log: &dyn EventLog,
-    mut pending: Vec<(PartitionId, Offset)>,
-) -> Result<BTreeMap<PartitionId, Timestamp>, LogError> {
+    let mut pending: Vec<(PartitionId, Offset)> =
+        earliest.0.clone().into_iter().filter(|(_, first)| *first > 0).collect();
     let mut found = BTreeMap::new();
     if pending.is_empty() {
         return Ok(found);

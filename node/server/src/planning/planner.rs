@@ -472,10 +472,9 @@ impl<'a> BackfillDraft<'a> {
     /// Records what the successors of replaced sources lack, and the time by which their features are judged.
     async fn add_successors(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         for (successor, predecessor) in replacement::replacements(self.served, target) {
-            let newest_imported = replacement::newest_imported(&self.served.sources[predecessor]);
-            let left_behind = replacement::newest_left_behind(self.services, self.served, target, successor).await?;
+            let lacked = replacement::newest_lacked(self.services, self.served, target, successor, predecessor).await?;
             let source = self.source(successor);
-            source.newest_missing = source.newest_missing.max(newest_imported).max(left_behind);
+            source.newest_missing = source.newest_missing.max(lacked);
             // The clock of the predecessor may be the mistake that is being corrected.
             for id in target.sources.ids().filter(|id| target.sources.root_source(*id) == successor) {
                 self.source(id).clock = clock::wall();

@@ -2,11 +2,9 @@
 //! must know about their successors.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
@@ -15,7 +13,6 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::past::PastEvents;
 use super::{ChangePlanner, ChangeRequest, PlannedChange};
-use crate::ingest::log_start::topic_start;
 use crate::services::NodeServices;
 
 impl ChangePlanner {
@@ -42,6 +39,7 @@ impl ChangePlanner {
             if source.stop_offsets().is_some() {
                 return Err(ClassifiedError::refused(format!("`{}` is stopped; {advice}", source.name)));
             }
+            let advice = format!("{advice}; if its topic is deleted, first create that again, or use --remove-source");
             self.services.require_readable(served, predecessor).map_err(|error| error.context(advice))?;
         }
         Ok(())
@@ -57,31 +55,28 @@ pub(super) fn replacements<'p>(
     added.filter(|(_, source)| !source.is_derived()).filter_map(|(id, source)| Some((id, source.predecessor()?)))
 }
 
-/// The time of the newest event that the successor of `source` lacks because it inherits no imports.
-pub(super) fn newest_imported(source: &SourcePlan) -> Timestamp {
-    source.past.import.as_ref().map_or(Timestamp::MIN, |import| import.until() - Span::TICK)
-}
-
-/// A time that no event exceeds which only the old topic has, if `successor` reads another one.
-pub(super) async fn newest_left_behind(
+/// An upper bound on the times of the events that `successor` lacks, apart from those that its topic has deleted.
+pub(super) async fn newest_lacked(
     services: &NodeServices,
     served: &Plan,
     target: &Plan,
     successor: SourceId,
+    predecessor: SourceId,
 ) -> Result<Timestamp, ClassifiedError> {
-    let source = &target.sources[successor];
-    let Some(predecessor) = source.predecessor().filter(|id| !target.sources.continues(successor, *id)) else {
-        return Ok(Timestamp::MIN);
-    };
-    let past = PastEvents::list(services, served).await?;
-    if past.clock(predecessor, &served.sources[predecessor]) == Timestamp::MIN {
-        return Ok(Timestamp::MIN);
+    let before = &served.sources[predecessor];
+    let newest_imported = before.past.import.as_ref().map_or(Timestamp::MIN, |import| import.until() - Span::TICK);
+    let inherited = newest_imported.max(before.past.newest_deleted).max(before.newest_in_gaps());
+    if target.sources.continues(successor, predecessor) {
+        return Ok(inherited);
     }
 
-    let open_log = Arc::clone(&services.open_log);
-    let plan = target.clone();
-    let start = OutagePolicy::Fail.spawn_request(move || topic_start(&*open_log(&plan)?, successor)).await?;
-    Ok(start + source.max_skew)
+    let past = PastEvents::list(services, served).await?;
+    if past.clock(predecessor, before) == Timestamp::MIN && before.predecessor().is_none() {
+        // The old topic was a mistake, which has given no event.
+        return Ok(Timestamp::MIN);
+    }
+    // Nothing shows whether another topic has any event of the old one.
+    Ok(inherited.max(clock::wall() + before.max_skew))
 }
 
 /// Refuses a successor whose windows lack events that its predecessor has, even if they have partial coverage already.
@@ -113,7 +108,7 @@ pub(super) fn check_lost_events(served: &Plan, target: &Plan) -> Result<(), Clas
 fn import_advice(served: &Plan, predecessor: &SourcePlan) -> String {
     let name = &predecessor.name;
     let stored = served.sources.iter().filter(|it| it.name == *name && !it.is_purged() && !it.awaits_takeover());
-    let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name()))).join(" or ");
+    let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name()))).join(", then ");
     let imports = if predecessor.past.import.is_some() { ", and the files of its earlier imports" } else { "" };
     format!("after the switch, `featuregrid import {name}` can add the old history, {folders} in the store{imports}")
 }

@@ -27,10 +27,14 @@ def click_topic(world):
     return world.click_topic
 
 
+def partition_of(click):
+    return sum(click.visitor.encode()) % PARTITIONS
+
+
 def produce(world, clicks):
     def record(click):
         value = {"number": click.number, VISITOR: click.visitor, "sent": iso(click.sent), "seen": iso(click.seen)}
-        place = {"partition": sum(click.visitor.encode()) % PARTITIONS, "timestamp": click.sent * 1000}
+        place = {"partition": partition_of(click), "timestamp": click.sent * 1000}
         return {"key": click.visitor, "value": json.dumps(value)} | place
 
     world.deployment.note("#", "clicks of", *(it.visitor for it in clicks))
@@ -138,8 +142,9 @@ class MoveClicks(ViewAction):
             self.resume_after_retention(world, sent)
             return
         done = world.deployment.command("sources", "resume", CLICKS, *["--complete"] * (self.to == "successor"))
-        # A mirror lacks the last record of a partition if the topic did.
-        if done.returncode == 1 and self.to == "mirror" and any(it not in clicks.in_topic for it in clicks.counted):
+        # Band: a mirror cannot be recognized in a partition whose last record the old topic lacked.
+        read = {partition_of(it) for it in clicks.in_topic if it in clicks.counted}
+        if done.returncode == 1 and self.to == "mirror" and len(read) < PARTITIONS:
             done = world.deployment.command("sources", "resume", CLICKS, "--allow-gap")
             clicks.may_be_flagged = True
         require_success(done, "sources resume")

@@ -56,5 +56,6 @@ class Clicks:
             return [it for it in clicks if it.visitor not in self.erased and start <= getattr(it, timestamp) < time]
 
         counted, lost = ([it for it in inside(clicks) if it.visitor == visitor] for clicks in (self.counted, self.lost))
-        is_flag_due = bool(counted and inside(self.lost))
-        return Expected(counted, len(counted), len(counted), is_flag_due, self.may_be_flagged or bool(lost))
+        # Band: a resume after a gap may find lost clicks in a mirror.
+        most = len(counted) + len(lost)
+        return Expected(counted, most, len(counted), bool(lost), self.may_be_flagged)

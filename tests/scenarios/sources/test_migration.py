@@ -73,6 +73,7 @@ class Migration:
         self.payments = Topic(self.new, 2, name="payments")
         self.payments.produce([{"value": "{}", "partition": 0}] * 5000 + [{"value": "{}", "partition": 1}] * 7)
         self.payments.delete_records(1)
+        self.copied_profiles = Topic(self.new, name="profiles", config={"cleanup.policy": "compact"})
         self.paid = 0
 
         self.mirror = self.start_mirror()
@@ -102,6 +103,7 @@ class Migration:
 
     def await_mirror(self):
         until("the mirror has caught up", lambda: len(self.payments.records()) == self.paid * len(USERS))
+        until("the mirror has the table", lambda: len(self.copied_profiles.records()) == len(USERS))
 
     def change_brokers(self):
         for node, other in zip(self.cluster, [*self.cluster[1:], self.cluster[0]], strict=True):

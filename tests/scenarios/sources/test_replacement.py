@@ -279,11 +279,15 @@ def test_replacement_outlasts_a_crash_at_any_moment(servers, kafka, seeds):
     output = Topic(kafka, name="out")
     cluster = Cluster(servers, *shop.flags(servers.slow_s3().url), *HISTORY)
     balanced(cluster)
-    clicks = 0
+    # These count by `ts`, and not by `time`.
+    send_clicks(shop, ts=millis(-2), time=millis(-3 * DAY))
+    await_count(cluster[0], "clicked", 1)
+    clicks = 1
 
     def send_both():
         nonlocal clicks
-        send_clicks(shop, ts=millis(-20), time=millis(-10))
+        # No click is dated before an earlier payment, whose live lookup would lack it.
+        send_clicks(shop, ts=millis(-0.5), time=millis())
         send(shop.payments)
         clicks += 1
 
@@ -306,7 +310,7 @@ def test_replacement_outlasts_a_crash_at_any_moment(servers, kafka, seeds):
         cluster[0].command("apply", shop.corrected, *WAIT)
         assert sum(it["name"] == "clicks" for it in cluster[0].json("sources")) == seed - seeds.start + 2
         for node in cluster:
-            await_count(node, "clicked", clicks)
+            await_count(node, "clicked", clicks if seed % 2 else clicks - 1)
 
     def sent():
         return collections.Counter(json.loads(record.value())["user"] for record in output.records())

@@ -212,6 +212,24 @@ def test_one_command_resumes_a_halted_source(servers, kafka, lose, basis):
     erase(node, "u2")
 
 
+def test_derived_source_passes_a_gap_from_before_the_first_history_file(servers, kafka):
+    shop = TwoTopics(servers, kafka, DERIVED)
+    node = shop.node("--history-every", "1h")
+    send(shop.clicks)
+    await_count(node, "again", 1)
+    node.command("snapshot", "wait", *WAIT)
+    assert not list(shop.folder.glob("history/source=clicks/**/*.parquet"))
+    lose_with_the_topic(shop, node)
+    await_state(node, "clicks", "halted")
+    send(shop.clicks)
+
+    resume(node, "clicks", "--allow-gap")
+    await_count(node, "again", 2)
+    assert is_partial(node, "again")
+    node.command("apply", shop.file, "--rebuild", "again", "--allow-gap", *WAIT)
+    assert 1 <= read(node, "again") <= 2 and is_partial(node, "again")
+
+
 def test_mirror_that_is_behind_repeats_nothing(servers, kafka):
     shop = TwoTopics(servers, kafka)
     node = shop.node(*HISTORY)

@@ -178,7 +178,8 @@ impl TableLoader {
         let is_undated = table_of(self.source_plan()).dated.is_none();
         let has_topic_ledger = self.has_topic_ledger();
         let absence = self.absence(from, tombstone_retention.is_some(), now);
-        let must_compare = has_topic_ledger && self.compared_absence != Some(at_end);
+        let has_compared = self.compared_absence == Some(at_end);
+        let must_compare = has_topic_ledger && !has_compared && !enabled(Mutation::T2NeverCompares);
         let mut is_before_gap = false;
         // An error ends the reading of the topic.
         let mut note_loss = |writer: &mut SegmentWriter<'_, _>, loss: GapLoss| {

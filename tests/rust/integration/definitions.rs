@@ -105,6 +105,8 @@ fn new_source_needs_a_backfill_and_a_topic_cannot_change() {
         let refusal = node.run(&[command, &file, "--from-now"]).stderr;
         assert!(refusal.contains("refused.yaml:11:3: source `refunds` is new"), "{refusal}");
     }
+    // Without an event, the source would be replaced.
+    node.push("2025-03-02T02:00:30Z");
     assert!(node.refusal(&FIRST.replace("topic: payments", "topic: other")).contains("topic"));
     node.apply(&two_sources);
     assert_eq!(node.active(), two_sources);

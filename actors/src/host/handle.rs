@@ -122,9 +122,15 @@ impl ShardHandle {
         self.call(|reply| ShardMessage::Evaluate(sink, tasks, reply)).await
     }
 
-    /// The pages of one view in a range, encoded as in snapshots.
-    pub async fn pages(&self, view: ViewId, range: RangeId) -> Result<Option<RangePages>, ShardStopped> {
-        self.call_with_permit(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
+    /// The pages of one view in a range, encoded as in snapshots. `None` unless the range follows the definitions of
+    /// `index`.
+    pub async fn pages(
+        &self,
+        index: ControlIndex,
+        view: ViewId,
+        range: RangeId,
+    ) -> Result<Option<RangePages>, ShardStopped> {
+        self.call_with_permit(|permit, reply| ShardMessage::Pages(index, view, range, permit, reply)).await
     }
 
     /// The row keys of a table without a timestamp field, in order of their hashes, or `None` if the range is absent or

@@ -156,8 +156,8 @@ pub enum ShardMessage {
     Evaluate(Arc<SinkEvaluator>, Vec<RangeTask>, oneshot::Sender<Vec<RangeEvaluation>>),
     /// Activate a plan at these offsets.
     Switch(Arc<Plan>, OffsetVector),
-    /// Return the canonical pages of one view in a range; `None` if the range is absent.
-    Pages(ViewId, RangeId, OwnedSemaphorePermit, oneshot::Sender<Option<RangePages>>),
+    /// Return the canonical pages of one view in a range; `None` if the range is absent or has other definitions.
+    Pages(ControlIndex, ViewId, RangeId, OwnedSemaphorePermit, oneshot::Sender<Option<RangePages>>),
     /// Return the hashes of the rows of a table; `None` if the range is absent or behind.
     RowHashes(TableSection, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<KeyHash>>>),
     /// Return the rows that have these hashes; `None` if the range is absent or behind.
@@ -203,7 +203,7 @@ impl ShardMessage {
     /// The ranges that the message addresses individually. The shard completes any pending split of these first.
     pub(super) fn ranges(&self) -> impl Iterator<Item = RangeId> {
         let (ranges, tasks): (&[RangeId], &[RangeTask]) = match self {
-            Self::Pages(_, range, ..)
+            Self::Pages(_, _, range, ..)
             | Self::RowHashes(TableSection { range, .. }, ..)
             | Self::StoredKeys(TableSection { range, .. }, ..)
             | Self::Scan(range, ..)

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::ViewId;
+use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{READ_STEPS_MAX, SLICE_WORDS};
 use featuregrid_protocol::plan::Plan;
@@ -180,8 +180,8 @@ impl Actor for ShardActor {
                     .into());
                 }
             }
-            ShardMessage::Pages(view, range, permit, reply) => {
-                let pages = state.pages(view, range)?;
+            ShardMessage::Pages(index, view, range, permit, reply) => {
+                let pages = state.pages(index, view, range)?;
                 drop(permit);
                 let _ = reply.send(pages);
             }
@@ -431,7 +431,12 @@ impl ShardState {
         Ok(facts.map(|facts| ActorFacts { is_evicted, ..facts }))
     }
 
-    fn pages(&mut self, view: ViewId, range: RangeId) -> io::Result<Option<RangePages>> {
+    fn pages(&mut self, index: ControlIndex, view: ViewId, range: RangeId) -> io::Result<Option<RangePages>> {
+        // Until the range has switched, it has no pages of a view that was backfilled.
+        if self.shard.shard().index(range) != Some(index) {
+            return Ok(None);
+        }
+
         let shard = self.shard.with_range(range)?;
         let Some(positions) = shard.positions(range).cloned() else { return Ok(None) };
         let mut pages = Vec::new();

@@ -125,4 +125,6 @@ impl FormatLevel {
     pub const UNREAD_ERASURES: Self = Self::FIVE;
     /// Sources can be removed, purged, stopped and resumed, and removed ones do not count towards the limit.
     pub const SOURCE_CHANGES: Self = Self::FIVE;
+    /// A request for the pages of a range names the definitions that they must follow.
+    pub const INDEXED_PAGES: Self = Self::FIVE;
 }

@@ -43,9 +43,11 @@ pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, StateC
     }
 }
 
-/// Hashes the pages of all ranges. Returns `None` if a range is unavailable or the ranges are at different offsets.
+/// Hashes the pages of all ranges. Returns `None` if a range is unavailable or has not switched to the newest
+/// definitions, or if the ranges are at different offsets.
 async fn attempt(node: &Node) -> Option<NodeDigest> {
-    let mut views: Vec<ViewId> = node.router.plan().served_views().map(|view| view.id).collect();
+    let plan = node.router.plan();
+    let mut views: Vec<ViewId> = plan.served_views().map(|view| view.id).collect();
     views.sort();
     let ranges = RangeId::split_evenly(node.router.ranges());
 
@@ -53,7 +55,7 @@ async fn attempt(node: &Node) -> Option<NodeDigest> {
     let mut common_offsets: Option<OffsetVector> = None;
     for view in views {
         for range in &ranges {
-            let range_pages = node.router.pages(view, *range).await?;
+            let range_pages = node.router.pages(plan.index, view, *range).await?;
             let at = offsets(&range_pages.positions);
             let first = common_offsets.get_or_insert_with(|| at.clone());
             // Mutual `covers` is equality that ignores partitions without records. Only some replicas may list such a

@@ -19,6 +19,7 @@ use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_base::memory;
 use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
@@ -348,18 +349,24 @@ impl ReadRouter {
     }
 
     /// The pages (encoded entity states) of a view in a range, local or remote. `None` if they cannot all be read at
-    /// the same offsets.
-    pub async fn pages(&self, view: ViewId, range: RangeId) -> Option<RangePages> {
-        let Some(remote_reads) = &self.remote_reads else { return self.shard_of(range).pages(view, range).await.ok()? };
+    /// the same offsets and under the definitions of `index`.
+    pub async fn pages(&self, index: ControlIndex, view: ViewId, range: RangeId) -> Option<RangePages> {
+        let Some(remote_reads) = &self.remote_reads else {
+            return self.shard_of(range).pages(index, view, range).await.ok()?;
+        };
         let holders = holders(&self.replicas.view(), remote_reads, range);
         if holders.is_empty() {
-            return self.shard_of(range).pages(view, range).await.ok()?;
+            return self.shard_of(range).pages(index, view, range).await.ok()?;
         }
 
         let mut all: Option<RangePages> = None;
         loop {
             let skip = all.as_ref().map_or(0, |all| all.pages.len());
-            let request = Arc::new(RemoteRequest::Pages { view, range, skip });
+            let request = Arc::new(if self.plans.format_level() >= FormatLevel::INDEXED_PAGES {
+                RemoteRequest::IndexedPages { index, view, range, skip }
+            } else {
+                RemoteRequest::Pages { view, range, skip }
+            });
             let reply =
                 send_request(Arc::clone(remote_reads), holders.clone(), request, Instant::now() + INSPECT_TIMEOUT)
                     .await;

@@ -61,7 +61,7 @@ pub enum RemoteRequest {
         /// Canonical key bytes.
         key: Vec<u8>,
     },
-    /// Canonical pages of a range.
+    /// Canonical pages of a range, under the newest definitions that the answering node knows.
     Pages {
         view: ViewId,
         range: RangeId,
@@ -78,6 +78,8 @@ pub enum RemoteRequest {
     Explain { index: ControlIndex, query: ExplainQuery },
     /// The stored records of some row keys. Requires format level 4.
     TableRecords(RecordQuery),
+    /// Takes the place of `Pages` at format level 5.
+    IndexedPages { index: ControlIndex, view: ViewId, range: RangeId, skip: usize },
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -209,7 +211,8 @@ impl ReadRouter {
                 .explain_local(index, query)
                 .await
                 .map(|explanation| RemoteReply::Explanation(Box::new(explanation))),
-            RemoteRequest::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
+            RemoteRequest::Pages { view, range, skip } => self.some_pages(self.plan().index, view, range, skip).await,
+            RemoteRequest::IndexedPages { index, view, range, skip } => self.some_pages(index, view, range, skip).await,
             RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),
             RemoteRequest::TableKeys { view, range, end, skip } => {
                 self.some_keys(TableSection { view, range, end }, skip).await
@@ -247,8 +250,14 @@ impl ReadRouter {
     }
 
     /// Returns as many pages after the first `skip` as fit into one reply.
-    async fn some_pages(&self, view: ViewId, range: RangeId, skip: usize) -> Result<RemoteReply, ReadError> {
-        let found = self.shard_of(range).pages(view, range).await.map_err(|_| ReadError::Rebuilding)?;
+    async fn some_pages(
+        &self,
+        index: ControlIndex,
+        view: ViewId,
+        range: RangeId,
+        skip: usize,
+    ) -> Result<RemoteReply, ReadError> {
+        let found = self.shard_of(range).pages(index, view, range).await.map_err(|_| ReadError::Rebuilding)?;
         let RangePages { positions, pages: all_pages } = found.ok_or(ReadError::NoReplica)?;
 
         let mut bytes = 0;

@@ -11,6 +11,7 @@ use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use featuregrid_server::cluster::ownership::{ActivationDeadline, ApplyError, RequestedChange};
@@ -645,6 +646,9 @@ async fn added_source_starts_at_its_earliest_offset() {
     let plan = node.plans.latest();
     let names: Vec<&str> = plan.sources.iter().map(|source| source.name.as_str()).collect();
     assert_eq!(names, ["transactions", "clicks"]);
+    // A range that has not switched yet must not pass for one without pages.
+    let range = RangeId::split_evenly(node.router.ranges())[0];
+    assert!(node.router.pages(ControlIndex(plan.index.0 + 1), plan.views[0].id, range).await.is_none());
     node.stop().await;
 
     let again = fixture.start(&both).await;

@@ -235,8 +235,7 @@ impl<'a> ParentReader<'a> {
             ))
         };
 
-        let skip = plan.sources[parent.source()].stream().skips.get(&parent);
-        let skipped_to = skip.map_or(0, |skip| skip.next);
+        let skipped_to = plan.sources[parent.source()].stream().skips.get(&parent).map_or(0, |skip| skip.next);
         let is_cancelled = AtomicBool::new(false);
         let reader = PastReader::new(&plan, self.services, &is_cancelled);
         for piece in reader.scan(&history, first..earliest, ScanLength::OneBatch)? {
@@ -251,11 +250,6 @@ impl<'a> ParentReader<'a> {
                 }
                 HistoryPiece::File(file) => return Err(lacks(file.footer.from.next.max(first), String::new())),
                 HistoryPiece::Gap(offset, lost) => {
-                    // A history that had no file before such a loss begins after it, and has no placeholder.
-                    if let Some(skip) = skip.filter(|skip| offset < skip.next) {
-                        loader.skip_to(partition, LogCursor { next: skip.next, max: skip.max });
-                        break;
-                    }
                     return Err(lacks(offset, format!(" ({} {})", lost.object, lost.problem)));
                 }
             };

@@ -585,13 +585,18 @@ impl WriterThread<'_> {
 
         let begin = progress.start_position(partition);
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
-        let PartitionPosition { next, max, .. } =
-            if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
+        let readable =
+            if earliest <= begin.next { begin.clone() } else { self.resume_position(partition, begin.next, earliest)? };
 
         // The time of the first record determines the day of the first file.
-        let (first_time, has_finished) = self.first_record_time(partition, next, visibility)?;
+        let (first_time, has_finished) = self.first_record_time(partition, readable.next, visibility)?;
 
-        // A chain normally begins with its first record, but two cases do not wait for one.
+        // If the source was resumed after a gap, the chain begins before it, and so gets a placeholder for it.
+        let skip = source.stream().skips.get(&partition);
+        let begins_with_gap = begin.next < readable.next && skip.is_some_and(|skip| skip.next == readable.next);
+        let PartitionPosition { next, max, .. } = if begins_with_gap { begin } else { readable };
+
+        // A chain normally begins with its first record, but one with a gap does not wait for it, nor do two others.
         // If `max`, the newest event time before `next`, is set, readers must learn that the history lacks events.
         let has_deleted_events = max > Timestamp::MIN;
         // The backfill of a derived source reads no log, and so needs a file for every offset.
@@ -601,7 +606,7 @@ impl WriterThread<'_> {
             Some(time) => time,
             // The writer was stopped.
             None if !has_finished => return Ok(None),
-            None if has_deleted_events || is_needed_for_backfill => clock::wall(),
+            None if begins_with_gap || has_deleted_events || is_needed_for_backfill => clock::wall(),
             None => {
                 // Offsets without records, such as those of aborted transactions, need no file.
                 self.counters.ends.lock().insert(partition, next.max(visibility.next()));

@@ -74,6 +74,19 @@ impl SourceHistory {
         name: &str,
         served: Option<&Plan>,
     ) -> Result<Self, StoreTimeoutError> {
+        loop {
+            if let Some(history) = Self::try_open(store, name, served).await? {
+                return Ok(history);
+            }
+        }
+    }
+
+    /// Returns `None` if the history of a partition has begun meanwhile, so that the records do not fit together.
+    async fn try_open(
+        store: &Arc<dyn ObjectStore>,
+        name: &str,
+        served: Option<&Plan>,
+    ) -> Result<Option<Self>, StoreTimeoutError> {
         let mut history =
             Self { store: Arc::clone(store), name: name.to_owned(), partitions: BTreeMap::new(), damaged: Vec::new() };
         let id = served.and_then(|plan| plan.sources.id_of_stored(name));
@@ -92,10 +105,21 @@ impl SourceHistory {
         let are_partitions_recorded = coverage.is_some() && id.is_some();
         let mut numbers = if are_partitions_recorded { BTreeSet::new() } else { listings.all_partitions().await? };
         let starts: HistoryStarts = history.or_default(record(&**store, ObjectKey::HistoryStarts).await?);
+        let started: Vec<u32> = starts.sources.get(name).into_iter().flat_map(BTreeMap::keys).copied().collect();
+
+        // A start is recorded after the bookmark. If it has none, the bookmark is either lost or newer than the listing
+        // above. In the latter case, the first file would pass for lost.
+        let is_new = |number: &u32| !bookmarked.contains_key(number);
+        if let Some(id) = id
+            && started.iter().any(is_new)
+            && history.bookmarked_partitions(id).await?.iter().any(|partition| is_new(&partition.number()))
+        {
+            return Ok(None);
+        }
 
         numbers.extend(bookmarked.keys());
         numbers.extend(coverage.into_iter().flat_map(|coverage| coverage.ends.keys()));
-        numbers.extend(starts.sources.get(name).into_iter().flat_map(BTreeMap::keys));
+        numbers.extend(started);
         for number in numbers {
             let MarkedEnd { bookmark, end: end_of_chain } = bookmarked.get(&number).copied().unwrap_or_default();
             let replayed = history.replayed_events(number, bookmark, &starts, served).await?;
@@ -121,7 +145,7 @@ impl SourceHistory {
             let extent = PartitionExtent::new(name, number, recorded);
             history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, files));
         }
-        Ok(history)
+        Ok(Some(history))
     }
 
     /// Bounds the offsets and times of the *replayed* events in the deleted history of partition `number`.
@@ -190,7 +214,7 @@ impl SourceHistory {
         })
     }
 
-    async fn follow_bookmarks(&mut self, source: SourceId) -> Result<BTreeMap<u32, MarkedEnd>, StoreTimeoutError> {
+    async fn bookmarked_partitions(&self, source: SourceId) -> Result<Vec<PartitionId>, StoreTimeoutError> {
         let mut partitions = Vec::new();
         for listed in list(&*self.store, ObjectPrefix::Bookmarks).await? {
             if let ObjectKey::Bookmark(partition) = listed.key
@@ -199,7 +223,11 @@ impl SourceHistory {
                 partitions.push(partition);
             }
         }
+        Ok(partitions)
+    }
 
+    async fn follow_bookmarks(&mut self, source: SourceId) -> Result<BTreeMap<u32, MarkedEnd>, StoreTimeoutError> {
+        let partitions = self.bookmarked_partitions(source).await?;
         let mut ends = BTreeMap::new();
         for batch in partitions.chunks(REQUESTS_MAX) {
             let followed = try_join_all(batch.iter().map(|partition| self.follow_bookmark(*partition))).await?;

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use featuregrid_actors::ports::{StoreReply, StoreRequest};
 use featuregrid_object_store::memory::MemoryStore;
 use featuregrid_object_store::meter::MeteredStore;
+use featuregrid_object_store::object::BoxFuture;
 use featuregrid_object_store::record::get_or_create;
 use featuregrid_object_store::write::create;
 use featuregrid_protocol::history::{HistoryBookmark, HistoryFileName, SourceCoverage, UtcDay};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::{Span, Timestamp};
+use futures_util::FutureExt as _;
 use proptest::prelude::*;
 
 use super::*;
@@ -69,6 +72,51 @@ async fn requests_at_age(days: i64) -> u64 {
 #[tokio::test]
 async fn last_week_takes_the_same_requests_at_any_age() {
     assert_eq!(requests_at_age(30).await, requests_at_age(900).await);
+}
+
+/// Lets other tasks run before each request.
+#[derive(Debug, Default)]
+struct YieldingStore(MemoryStore);
+
+impl ObjectStore for YieldingStore {
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
+        Box::pin(async move {
+            tokio::task::yield_now().await;
+            self.0.perform_within(request, timeout).await
+        })
+    }
+
+    fn location(&self) -> String {
+        self.0.location()
+    }
+}
+
+#[tokio::test]
+async fn history_that_begins_while_it_is_opened_has_lost_no_file() {
+    let plan = featuregrid_fixtures::plan();
+    let source = &plan.sources[0].name;
+    let partition = PartitionId(0);
+    let first = HistoryLink { max: Timestamp::MIN, ..link(0, 0) };
+    for requests in 0..8 {
+        let store: Arc<dyn ObjectStore> = Arc::new(YieldingStore::default());
+        // Offsets without records are covered before the partition has a file.
+        let coverage = SourceCoverage { complete_until: None, ends: [(0, 5)].into() };
+        let coverage = HistoryCoverage { sources: [(source.clone(), coverage)].into() };
+        get_or_create(&*store, ObjectKey::HistoryCoverage, &coverage).await.unwrap();
+
+        let mut opening = Box::pin(SourceHistory::open(&store, source, Some(&plan)));
+        let opened_before = (0..requests).find_map(|_| opening.as_mut().now_or_never());
+        let bookmark = HistoryBookmark { partition, link: first, last: None };
+        get_or_create(&*store, ObjectKey::Bookmark(partition), &bookmark).await.unwrap();
+        starts::record(&*store, &first.file(source, partition), Timestamp::MIN).await.unwrap();
+
+        let opened = match opened_before {
+            Some(opened) => opened,
+            None => opening.await,
+        };
+        let missing = opened.unwrap().partition(0).extent.missing_between(&*store, None, None);
+        assert!(missing.is_none(), "after {requests} requests");
+    }
 }
 
 fn ascending_days() -> impl Strategy<Value = Vec<i64>> {

@@ -99,11 +99,8 @@ impl DerivedSources {
         for source in derived_sources.into_iter().filter(|source| backfill.fills.contains_key(source)) {
             let name = &backfill.target.sources[source].name;
             let fill = RunningFill { node: self, services: &self.services, served, backfill, source, name, began };
-            // The start of a new history is recorded just before its first file exists, and a reader in between takes
-            // that file for lost. So every error gets a second attempt.
-            let mut is_first_failure = true;
             while let Err(error) = fill.run().await {
-                if error.is_retried() || std::mem::take(&mut is_first_failure) {
+                if error.is_retried() {
                     fill.show(&error.to_string());
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     continue;

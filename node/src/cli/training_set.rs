@@ -163,8 +163,8 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
             .collect::<anyhow::Result<Vec<_>>>()?;
         let mut set = build_with_progress(&full_plan, &earlier_plans, rows, &events, options.clone(), &progress)?;
 
-        let formula_warning = output::write(&set, output)?;
-        set.report.warnings.extend(formula_warning);
+        let output_warnings = output::write(&set, output)?;
+        set.report.warnings.extend(output_warnings);
         // Warnings should name the user's URLs, and not the temporary paths.
         bucket_files.restore_urls(&mut set.report.warnings);
         if let Some(upload) = upload {

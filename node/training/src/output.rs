@@ -10,6 +10,7 @@ mod json;
 mod labels;
 mod parquet;
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -24,7 +25,7 @@ use self::formulas::FormulaGuard;
 use self::json::OrderedObject;
 pub use self::json::print;
 use crate::TrainingSet;
-use crate::results::TrainingResults;
+use crate::results::{StatusAndFlags, TrainingResults};
 use crate::spine::{Spine, SpineColumn};
 
 /// The name of the flags column.
@@ -101,9 +102,9 @@ pub fn check_is_no_input<'p>(output: &Path, inputs: impl Iterator<Item = &'p Pat
     }
 }
 
-/// Writes the format that the file extension selects. Returns a warning if a spreadsheet would run some cells as
-/// formulas.
-pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Option<String>> {
+/// Writes the format that the file extension selects. Returns warnings if a spreadsheet would run some cells as
+/// formulas, and if flags were left out.
+pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Vec<String>> {
     let format = TableFormat::of(path)?;
     let mut formulas = FormulaGuard::new(set.spine.added.escapes_formulas);
     output_file::write(path, |file| match format {
@@ -111,7 +112,27 @@ pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Option<String>> {
         TableFormat::Csv { separator } => csv::write(set, file, separator, &mut formulas),
         TableFormat::Parquet => parquet::write(set, file),
     })?;
-    Ok(formulas.warning())
+    Ok(formulas.warning().into_iter().chain(hidden_flag_warnings(set)).collect())
+}
+
+/// A warning for each flag that some values have, but that the output does not show.
+fn hidden_flag_warnings(set: &TrainingSet) -> Vec<String> {
+    if !set.spine.added.has_only_values {
+        return Vec::new();
+    }
+
+    // For each flag, the number of values and the first column that has it.
+    let mut hidden: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
+    for column in &set.answers.columns {
+        let flagged = (0..set.answers.rows()).map(|row| column.mark(row)).filter(|mark| !mark.is_plain());
+        for flag in flagged.flat_map(StatusAndFlags::flags) {
+            hidden.entry(flag).or_insert((0, &column.name)).0 += 1;
+        }
+    }
+    let warning = |(flag, (values, column))| {
+        format!("--no-status hides the flag {flag} of {values} values, for example in `{column}`")
+    };
+    hidden.into_iter().map(warning).collect()
 }
 
 /// The flags of a row as JSON, or `None` if it has none.

@@ -95,6 +95,12 @@ def test_flags_use_the_names_of_the_result() -> None:
     assert json.loads(row["f_flags"])["f_spend_1h"] == ["inexact_input"]
 
 
+def test_flags_that_the_result_hides_give_a_warning() -> None:
+    with pytest.warns(fg.DataWarning) as caught:
+        evaluate(SPINE, [EVENTS[0] | {"amount": float("inf")}], status=False)
+    assert any("status=False hides the flag inexact_input" in str(it.message) for it in caught)
+
+
 def test_as_known_ignores_events_that_arrived_later() -> None:
     events = [event | {"applied_at": event["ts"] + timedelta(minutes=2)} for event in EVENTS]
     assert fg.training_set(DEFINITIONS, events, SPINE, features="user_spend")[2]["count_1h"] == 1

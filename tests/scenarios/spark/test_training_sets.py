@@ -520,3 +520,6 @@ def test_file_that_is_lost_between_two_groups_is_named(lab):
         train()
     table, _ = train(allow_gap=True)
     assert table["spend"].to_pylist() == [301] and "partial_coverage" in table["flags"].to_pylist()[0]
+    with pytest.warns(UserWarning, match="status=False hides the flag partial_coverage"):
+        table, _ = train(allow_gap=True, status=False)
+    assert table["spend"].to_pylist() == [301] and not any("flags" in name for name in table.column_names)

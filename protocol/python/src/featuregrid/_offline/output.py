@@ -1,6 +1,8 @@
 """Reads the program's output, and adds its columns to the caller's spine."""
 
 import json
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -10,7 +12,7 @@ import pyarrow.parquet as pq
 
 from .._catalog import Selection, full_name
 from .._columns import Column
-from .._diagnostics import optional_import
+from .._diagnostics import optional_import, warn
 from .._schema import ResultType
 from .._tables import InputTable
 from .._values import from_json
@@ -66,7 +68,21 @@ class AddedColumns:
         if len(output) != len(table):
             raise ProgramFailed(f"the program returned {len(output)} rows instead of {len(table)}; report this bug")
         self.check_names(table, spine.selection)
+        if not self.has_statuses and output.num_columns > 0:
+            self.warn_of_hidden_flags(spine.selection, Counter(output["flags"].drop_null().to_pylist()))
         return _attach(table, self.columns(spine.selection, output))
+
+    def warn_of_hidden_flags(self, selection: Selection, rows: Mapping[str, int]) -> None:
+        """`rows` counts the rows by their text in the program's column `flags`."""
+        values: Counter[str] = Counter()
+        examples: dict[str, str] = {}
+        for text, count in zip(_flags(list(rows), selection, self.prefix), rows.values(), strict=True):
+            for column, flags in json.loads(text or "{}").items():
+                for flag in flags:
+                    values[flag] += count
+                    examples.setdefault(flag, column)
+        for flag, count in sorted(values.items()):
+            warn(f"status=False hides the flag {flag} of {count} values, for example in `{examples[flag]}`")
 
     def columns(self, selection: Selection, output: Any) -> list[Column | _ArrowColumn]:
         is_written = output.num_columns > 0
@@ -118,7 +134,7 @@ def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | 
     return _ArrowColumn(name, array.cast(pa.string()) if result.item == "text" else array)
 
 
-def _flags(stored: list[str | None], selection: Selection, prefix: str) -> list[str | None]:
+def _flags(stored: Sequence[str | None], selection: Selection, prefix: str) -> list[str | None]:
     """For each row, the flags of the selected features as JSON; None if there are none."""
     names = {full_name(*result): prefix + name for name, result in selection.columns.items()}
 

@@ -19,6 +19,7 @@ from typing import Any
 
 import pyarrow.parquet as pq
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql.types import StructType
 
 from .._scratch import scratch_folder
 from ._decoding import EventDecoding
@@ -26,7 +27,7 @@ from ._inputs import SparkEvents, SparkSpine
 from ._program_steps import MESSAGES, OUTPUT, SPINE, ProgramSteps
 from ._remote import errors_of_tasks, map_partitions
 from ._runner import StepRunner, shuffle
-from ._tasks import LABELS, WARNING, write_table
+from ._tasks import HIDDEN_FLAGS, LABELS, WARNING, write_table
 
 # The driver fetches the hashes of about this many rows' keys at a time, which are 8 MB for each view.
 _FETCHED_ROWS = 1_000_000
@@ -61,12 +62,24 @@ class TrainingJob:
                 of_parts = of_parts.union(self._round(of_parts, parts, math.ceil(count / _FETCHED_ROWS), buckets))
             with scratch_folder() as folder:
                 report = runner.steps.run("finish", folder, runner.for_finish)
-            task = partial(write_table, runner.steps_for("table"), self._spine.added, self._spine.empty.selection)
-            table = map_partitions(shuffle(of_parts, parts, SPINE, LABELS, "results"), task, schema).toDF(*names)
+            table = self._table(shuffle(of_parts, parts, SPINE, LABELS, "results"), schema).toDF(*names)
             on_error.callback(table.persist().unpersist)
             table.count()
             on_error.pop_all()
             return table, report
+
+    def _table(self, of_parts: DataFrame, schema: StructType) -> DataFrame:
+        added = self._spine.added
+        selection = self._spine.empty.selection
+        task = partial(write_table, self._runner.steps_for("table"), added, selection)
+        if added.has_statuses:
+            return map_partitions(of_parts, task, schema)
+
+        with_flags = StructType(list(schema)).add(HIDDEN_FLAGS, "string")
+        table = self._runner.persist(map_partitions(of_parts, task, with_flags))
+        counts = table.select(HIDDEN_FLAGS).dropna().groupBy(HIDDEN_FLAGS).count().collect()
+        added.warn_of_hidden_flags(selection, {row[0]: row[1] for row in counts})
+        return table.drop(HIDDEN_FLAGS)
 
     def _round(self, of_parts: DataFrame, parts: int, fetches: int, buckets: int | None) -> DataFrame:
         """Returns messages with the results. `of_parts` has the spine, and the results of the rounds before."""

@@ -29,6 +29,7 @@ from ._remote import Batches
 
 LABELS = "labels.arrow"
 WARNING = "warning"
+HIDDEN_FLAGS = "hidden_flags"
 
 
 @dataclass(frozen=True)
@@ -109,12 +110,16 @@ def decode_frame(
 
 
 def write_table(steps: ProgramSteps, added: AddedColumns, selection: Selection, batches: Batches) -> Batches:
+    """A table without statuses ends with the column `HIDDEN_FLAGS`, so that the driver can warn about them."""
     for part, own in _by_target(batches):
         with scratch_folder() as folder:
             steps.run("table", folder, _unpack(own, folder), part)
             table = pa.ipc.open_stream((folder / LABELS).read_bytes()).read_all()
-            for column in added.columns(selection, pq.read_table(folder / OUTPUT)):
+            output = pq.read_table(folder / OUTPUT)
+            for column in added.columns(selection, output):
                 table = table.append_column(f"_{table.num_columns}", column.to_arrow())
+            if not added.has_statuses:
+                table = table.append_column(HIDDEN_FLAGS, output["flags"].cast(pa.string()))
         yield from table.to_batches()
 
 

@@ -32,6 +32,8 @@ pub struct ImportProposal {
     /// The times of the oldest and the newest row in the files, including rows outside the interval.
     pub oldest_in_files: Timestamp,
     pub newest_in_files: Timestamp,
+    /// An upper bound on the times of the events that the files are known to lack, or [`Timestamp::MIN`].
+    pub newest_lacking: Timestamp,
     /// The user states that the source had no event before its imports.
     pub is_complete: bool,
 }
@@ -40,6 +42,13 @@ impl ImportProposal {
     #[must_use]
     pub fn replaces_all(&self) -> bool {
         self.from == Timestamp::MIN
+    }
+
+    /// The part of the interval in which the files are known to lack events.
+    #[must_use]
+    pub fn lacking(&self) -> Option<Range<Timestamp>> {
+        let is_in_interval = self.newest_lacking > Timestamp::MIN && self.newest_lacking >= self.from;
+        is_in_interval.then(|| self.from..self.newest_lacking.min(self.until - Span::TICK) + Span::TICK)
     }
 
     /// Whether `past` already contains this import, so that applying it would change nothing.
@@ -162,9 +171,15 @@ impl ImportSeam {
         self.files_end_early.then(|| self.proposal.newest_in_files + Span::TICK)
     }
 
-    /// The times within the interval at which events of the topic would be missing.
+    /// The times within the interval at which events would be missing.
     #[must_use]
     pub fn gap(&self) -> Option<Range<Timestamp>> {
+        let gaps = self.dropped().into_iter().chain(self.proposal.lacking());
+        gaps.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
+    }
+
+    /// The times within the interval at which events of the topic would be dropped.
+    fn dropped(&self) -> Option<Range<Timestamp>> {
         let ImportProposal { until, newest_in_files, .. } = self.proposal;
         if self.proposal.replaces_all() {
             self.files_end_early.then_some(newest_in_files..until)
@@ -182,7 +197,8 @@ impl ImportSeam {
     #[must_use]
     pub fn only_adds(&self) -> bool {
         let ImportProposal { from, .. } = self.proposal;
-        !self.proposal.replaces_all() && from == self.imports_end && !self.replaces_events && self.newest_missing < from
+        let follows_imports = !self.proposal.replaces_all() && from == self.imports_end;
+        follows_imports && !self.replaces_events && self.newest_missing < from && self.gap().is_none()
     }
 
     /// The time before which the source's events are missing after this import, or `Timestamp::MIN` if none are. Only a
@@ -229,7 +245,7 @@ impl ImportSeam {
             Some(_) => Some(format!(
                 "events from {newest} to {until} would be missing, because the files end there and the topic has more; export files that reach beyond {newest_missing}, {advice}"
             )),
-            None => self.gap().map(|_| format!(
+            None => self.dropped().map(|_| format!(
                 "events from {compared_from} to {oldest} would be missing, because the files begin there and the topic has earlier ones; export files that reach back to {compared_from}, {advice}"
             )),
         }
@@ -259,6 +275,7 @@ mod tests {
             newest,
             oldest_in_files,
             newest_in_files,
+            newest_lacking: Timestamp::MIN,
             is_complete: false,
         }
     }
@@ -301,6 +318,18 @@ mod tests {
         assert_eq!([NONE, 49].map(|before| missing(files(NONE, [70, 90], 100), before)), [69, 69]);
         assert_eq!([NONE, 49].map(|before| missing(files(NONE, [10, 90], 100), before)), [NONE, 9]);
         assert_eq!([NONE, 49].map(|before| missing(files(100, [110, 190], 200), before)), [NONE, 49]);
+    }
+
+    #[test]
+    fn events_that_the_files_lack_are_a_gap_within_the_interval() {
+        let earlier = earlier(NONE);
+        let gap = |lacking| {
+            let proposal = ImportProposal { newest_lacking: Timestamp(lacking), ..files(100, [110, 190], 200) };
+            let seam = seam(proposal, Some(&earlier), NONE, &[]);
+            assert!(seam.refusal().is_none() && seam.only_adds() == seam.gap().is_none());
+            seam.gap().map(|gap| gap.start.0..gap.end.0)
+        };
+        assert_eq!([NONE, 99, 150, i64::MAX].map(gap), [None, None, Some(100..151), Some(100..200)]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use featuregrid_files::input::{InputFile, TableNotation};
 use featuregrid_files::stored::DamagedObject;
 
 /// The bytes fetched from the end of a file. Enough for the footer unless the file has very many columns.
-const TAIL_BYTES: u64 = 64 << 10;
+pub(crate) const TAIL_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListedHistoryFile {

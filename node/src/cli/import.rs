@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use featuregrid_archive::exported;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
@@ -108,10 +109,11 @@ impl ImportArguments {
 /// The exit code is 0 only if reads include the events, or if a dry run found no problem.
 pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
     let ImportArguments { dry_run, output, .. } = &arguments;
-    let PreparedFiles { prepared, from, allowed_lateness } = prepare(&arguments).await?;
-    print_warnings(&prepared.warnings);
+    let files = prepare(&arguments).await?;
+    print_warnings(&files.prepared.warnings);
 
-    let check_request = dry_run_request(&arguments, &prepared, from)?;
+    let check_request = dry_run_request(&arguments, &files)?;
+    let PreparedFiles { prepared, allowed_lateness, .. } = files;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(check_request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
 
@@ -153,11 +155,8 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 }
 
 /// The request with which the cluster checks the import before any file is uploaded.
-fn dry_run_request(
-    arguments: &ImportArguments,
-    prepared: &PreparedImport,
-    from: Timestamp,
-) -> anyhow::Result<ImportRequest> {
+fn dry_run_request(arguments: &ImportArguments, files: &PreparedFiles) -> anyhow::Result<ImportRequest> {
+    let PreparedFiles { ref prepared, from, newest_lacking, .. } = *files;
     Ok(ImportRequest {
         source: arguments.source.clone(),
         index: codec::encode(&prepared.index)?,
@@ -171,6 +170,7 @@ fn dry_run_request(
         append: arguments.append,
         last_erasure: 0,
         stall_timeout_millis: arguments.waiting.stall_timeout_millis(),
+        newest_lacking_micros: (newest_lacking > Timestamp::MIN).then_some(newest_lacking.0),
     })
 }
 
@@ -178,6 +178,8 @@ struct PreparedFiles {
     prepared: PreparedImport,
     /// The start of the time interval that the files cover, or `Timestamp::MIN` if it is unbounded.
     from: Timestamp,
+    /// The newest event that the files lack, if they are an event history with a gap. Otherwise `Timestamp::MIN`.
+    newest_lacking: Timestamp,
     allowed_lateness: Span,
 }
 
@@ -214,15 +216,16 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         notation: TableNotation { arrivals, ..arguments.format.notation() },
     };
     let read = |downloads: &BucketFiles| {
-        let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES")).collect::<Result<_, _>>()?;
+        let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES"));
+        let paths = paths.collect::<Result<Vec<_>, _>>()?;
+        let newest_lacking = exported::newest_lacking(&paths, &plan, until + allowed_lateness)?;
         let mut line = ProgressLine::default();
         let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
         let mut prepared = PreparedImport::read(&Arc::new(plan), source, paths, &options, progress)?;
         downloads.restore_urls(&mut prepared.warnings);
-        Ok(prepared)
+        Ok(PreparedFiles { prepared, from, newest_lacking, allowed_lateness })
     };
-    let prepared = tokio::task::block_in_place(|| BucketFiles::with(read))?;
-    Ok(PreparedFiles { prepared, from, allowed_lateness })
+    tokio::task::block_in_place(|| BucketFiles::with(read))
 }
 
 /// A warning for each derived source that looks up a view of `source`, because lookups ignore the arrivals.

@@ -9,12 +9,11 @@ from clusters import Cluster, balanced
 from kafka_topics import Topic, halted, millis, obstacles
 from priced_payments import grow
 from servers import WAIT, featuregrid, json_lines, until
-from two_topics import USERS, TwoTopics, await_count, await_fault, erase, read, send
+from two_topics import HISTORY, USERS, TwoTopics, await_count, await_fault, erase, read, send
 
 MISSING = "source `clicks`: topic `clicks`"
 UNREADABLE = "source `clicks` cannot be read"
 FRESH = ["--max-staleness", "2s"]
-HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
 MORE = {"feature_views": {"paid": {"features": {"n_week": {"count": True, "window": "7d"}}}}}
 DERIVED = """sources: { compared: { from: payments, with: { before: paid }, fields: { earlier: before.n } } }
 feature_views: { again: { entity: user, source: compared, features: { n: { count: true, window: 1d } } } }

@@ -8,10 +8,9 @@ import yaml
 from clusters import Cluster, balanced
 from kafka_topics import Topic, millis
 from servers import WAIT, featuregrid, json_lines, until
-from two_topics import USERS, TwoTopics, await_count, erase, read, refusal, send, state_of
+from two_topics import HISTORY, USERS, TwoTopics, await_count, erase, read, refusal, send, state_of
 
 CLICKS = ("clicks", "clicked")
-HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
 SOURCE = {"format": "json", "fields": {"user": "user"}, "event_timestamp": "ts"}
 COUNT = {"entity": "user", "missing": "empty", "features": {"n": {"count": True, "window": "1d"}}}
 DERIVED = """sources: { compared: { from: clicks, with: { before: paid }, fields: { earlier: before.n } } }

@@ -3,6 +3,7 @@
 import collections
 import json
 import random
+import re
 import time
 
 import pytest
@@ -14,6 +15,7 @@ from past_payments import iso
 from servers import WAIT, featuregrid, json_lines, until
 from two_topics import (
     DEFINITIONS,
+    HISTORY,
     USERS,
     TwoTopics,
     await_count,
@@ -26,7 +28,6 @@ from two_topics import (
     state_of,
 )
 
-HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
 CORRECTED = {"sources": {"clicks": {"event_timestamp": "time"}}}
 DAY = 86_400
 LOOKUPS = """sources:
@@ -51,6 +52,19 @@ def send_clicks(shop, users=USERS, **times):
 def replace(shop, node, *flags, change=CORRECTED, **options):
     shop.corrected = shop.changed(change)
     return node.command("apply", shop.corrected, "--replace", "clicks", *flags, **options)
+
+
+def archive(node):
+    """A stop waits until the history has all events."""
+    node.command("sources", "stop", "clicks")
+    resume(node, "clicks")
+
+
+def time_after_skew():
+    """For a source with a `max_skew` of one second."""
+    after = millis(1.5)
+    until("that time has passed", lambda: millis() > after)
+    return iso(after / 1000)
 
 
 def await_records(node, count):
@@ -171,13 +185,65 @@ def test_events_that_the_topic_has_lost_are_flagged_until_the_old_history_is_imp
     until("the history is complete", lambda: len(list(shop.folder.glob("history/source=clicks/**/*.parquet"))) >= 4)
     replace(shop, node, "--allow-gap", *WAIT)
     assert read(node, "clicked") == 1 and is_partial(node, "clicked")
+    spine = servers.write("spine.jsonl", json.dumps({"user": "u1", "as_of": iso(time.time())}))
+    inputs = ["--events", shop.folder, "--spine", spine, "--features", "clicked", "--wait", "5m"]
+    trained = featuregrid("training-set", shop.corrected, *inputs, "--no-status", "-o", servers.path("table.csv"))
+    assert "--no-status hides the flag partial_coverage of 1 values, for example in `n`" in trained.stderr
 
-    until_time = millis(1.5)
-    until("that time has passed", lambda: millis() > until_time)
     history = shop.folder / "history/source=clicks"
-    node.command("import", "clicks", history, "--until", iso(until_time / 1000), "--complete", *WAIT)
+    node.command("import", "clicks", history, "--until", time_after_skew(), "--complete", *WAIT)
     assert read(node, "clicked") == 3 and not is_partial(node, "clicked")
     assert "earlier imports" in replace(shop, node, check=False).stderr
+
+
+def test_histories_of_several_old_sources_are_imported_as_advised(servers, kafka):
+    shop = TwoTopics(servers, kafka, "sources: { clicks: { max_skew: 1s } }")
+    node = shop.node(*HISTORY)
+
+    def send_and_archive(count):
+        """Returns a time after the clicks and their `max_skew`."""
+        send_clicks(shop, ts=millis(), time=millis())
+        await_count(node, "clicked", count)
+        archive(node)
+        return time_after_skew()
+
+    # Each source shares one click of a user with the next.
+    send_and_archive(1)
+    limits = []
+    for field in ("time", "ts"):
+        shop.clicks.delete_records(1)
+        limits.append(send_and_archive(2))
+        change = {"sources": {"clicks": {"event_timestamp": field}}}
+        advice = replace(shop, node, "--allow-gap", *WAIT, change=change).stderr
+        archive(node)
+    oldest, newer = re.search(r"(history/source=clicks), and with --append (history/source=\S+)", advice).groups()
+
+    node.command("import", "clicks", shop.folder / oldest, "--until", limits[0], "--complete", "--allow-gap", *WAIT)
+    assert read(node, "clicked") == 3 and is_partial(node, "clicked")
+    node.command("import", "clicks", shop.folder / newer, "--until", limits[1], "--append", *WAIT)
+    assert read(node, "clicked") == 3 and not is_partial(node, "clicked")
+
+
+@pytest.mark.parametrize("cause", ["resume", "lost file"])
+def test_gap_of_an_imported_history_keeps_its_flag(servers, kafka, cause):
+    shop = TwoTopics(servers, kafka, "sources: { clicks: { max_skew: 1s } }")
+    node = shop.node(*HISTORY)
+    history = shop.folder / "history/source=clicks"
+    send_clicks(shop, ts=millis(), time=millis())
+    node.command("sources", "stop", "clicks")
+    first_files = list(history.glob("**/*.parquet"))
+    if cause == "resume":
+        send_clicks(shop, ts=millis(), time=millis())
+    shop.clicks.delete_records(1)
+    resume(node, "clicks", "--allow-gap")
+    send_clicks(shop, ts=millis(), time=millis())
+    archive(node)
+    replace(shop, node, "--allow-gap", *WAIT)
+    if cause == "lost file":
+        first_files[0].unlink()
+
+    done = node.command("import", "clicks", history, "--until", time_after_skew(), "--complete", *WAIT)
+    assert "an event history that lacks events" in done.stderr and is_partial(node, "clicked")
 
 
 def test_other_topic_has_a_gap_that_later_replacements_keep(servers, kafka):
@@ -217,19 +283,8 @@ def test_replacement_ends_although_the_old_topic_is_deleted(servers, kafka):
     until("the backfill has ended", lambda: all(it["state"] != "pending" for it in cluster[0].json("sources")))
 
 
-def test_features_with_partial_coverage_lose_no_events_unasked(servers, kafka):
-    shop = TwoTopics(servers, kafka)
-    node = shop.node(*HISTORY)
-    send(shop.clicks)
-    await_count(node, "clicked", 1)
-    node.command("sources", "stop", "clicks")
-    shop.clicks.delete()
-    Topic(kafka, 2, name="clicks")
-    resume(node, "clicks", "--allow-gap")
-    assert is_partial(node, "clicked") and "--allow-gap" in replace(shop, node, check=False).stderr
-
-
-def test_resumed_source_can_be_replaced(servers, kafka):
+def resume_on_a_new_topic(servers, kafka, flag):
+    """The old topic had one click of each user."""
     shop = TwoTopics(servers, kafka)
     node = shop.node(*HISTORY)
     send(shop.clicks)
@@ -237,7 +292,17 @@ def test_resumed_source_can_be_replaced(servers, kafka):
     node.command("sources", "stop", "clicks")
     shop.clicks.delete()
     shop.clicks = Topic(kafka, 2, name="clicks")
-    resume(node, "clicks", "--complete")
+    resume(node, "clicks", flag)
+    return shop, node
+
+
+def test_features_with_partial_coverage_lose_no_events_unasked(servers, kafka):
+    shop, node = resume_on_a_new_topic(servers, kafka, "--allow-gap")
+    assert is_partial(node, "clicked") and "--allow-gap" in replace(shop, node, check=False).stderr
+
+
+def test_resumed_source_can_be_replaced(servers, kafka):
+    shop, node = resume_on_a_new_topic(servers, kafka, "--complete")
     send_clicks(shop, USERS * 2, ts=millis())
     await_count(node, "clicked", 3)
 

@@ -9,6 +9,7 @@ from clusters import Cluster, balanced
 from kafka_topics import Topic, halted, millis
 from servers import WAIT, featuregrid, until
 from two_topics import (
+    HISTORY,
     USERS,
     TwoTopics,
     await_count,
@@ -22,7 +23,6 @@ from two_topics import (
     state_of,
 )
 
-HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
 SHORT = """sources: { clicks: { max_skew: 5s } }
 feature_views: { clicked: { features: { recent: { count: true, window: 10s } } } }
 """

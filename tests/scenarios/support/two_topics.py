@@ -17,6 +17,7 @@ feature_views:
   paid: { entity: user, source: payments, missing: empty, features: { n: { count: true, window: 1d } } }
   clicked: { entity: user, source: clicks, missing: empty, features: { n: { count: true, window: 1d } } }
 """
+HISTORY = ["--history-every", "1s", "--garbage-age", "5s"]
 USERS = [f"u{number}" for number in range(20)]
 
 

@@ -121,6 +121,7 @@ impl ChangePlanner {
         let topic_has_events = past.reached.max_event_time(id) != Some(Timestamp::MIN);
         let warnings = [
             draft.coverage_warning(combined_imports.missing_before),
+            draft.lacking_warning(),
             draft.lateness_warning(topic_has_events),
             draft.shrinking_warning(replaced_rows),
         ];
@@ -256,6 +257,14 @@ impl ImportDraft<'_> {
                 self.source.name
             ),
         })
+    }
+
+    /// Warns if the files are an event history that has a gap itself.
+    fn lacking_warning(&self) -> Option<String> {
+        let newest = self.proposal.lacking()?.end - Span::TICK;
+        Some(format!(
+            "the files are an event history that lacks events up to {newest}, so windows that reach these have partial coverage; to close the gap, import its time from other files with --from"
+        ))
     }
 
     /// Warns if the files may lack delayed events from before the seam. A topic without events has none that the

@@ -90,6 +90,11 @@ impl<'c> PastEvents<'c> {
         maxima.map(|(_, max)| *max).fold(source.past.clock_floor, Timestamp::max)
     }
 
+    /// Whether the source has never accepted an event, neither from its topic nor from an import.
+    pub(super) fn has_no_event(&self, id: SourceId) -> bool {
+        self.clock(id, &self.served.sources[id]) == Timestamp::MIN
+    }
+
     /// Determines where to start reading each partition if no event before `from` is needed.
     pub(super) async fn find(
         &self,

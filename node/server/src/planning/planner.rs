@@ -321,7 +321,7 @@ impl<'a> BackfillDraft<'a> {
 
     /// Schedules everything that the backfill reads. Returns the offsets at which the new sources begin.
     async fn add_reads(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<OffsetVector, ClassifiedError> {
-        let start_offsets = self.add_new_sources(target).await?;
+        let start_offsets = self.add_new_sources(target, past).await?;
         self.add_partitions(target, past).await?;
         self.add_appended_import(target).await?;
         Ok(start_offsets)
@@ -426,7 +426,7 @@ impl<'a> BackfillDraft<'a> {
 
     /// Checks the topics of new sources, and records the end offsets that ingest must reach before the switch. Returns
     /// the offsets at which the new sources begin.
-    async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
+    async fn add_new_sources(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<OffsetVector, ClassifiedError> {
         self.add_pending_ends();
 
         // New sources are appended to the list, so their ids start at this count.
@@ -464,15 +464,15 @@ impl<'a> BackfillDraft<'a> {
                 self.warnings.push(truncation_warning(&source.name));
             }
         }
-        self.add_successors(target).await?;
+        self.add_successors(target, past);
         self.add_lost_rows(target).await?;
         Ok(earliest)
     }
 
     /// Records what the successors of replaced sources lack, and the time by which their features are judged.
-    async fn add_successors(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+    fn add_successors(&mut self, target: &Plan, past: &PastEvents<'_>) {
         for (successor, predecessor) in replacement::replacements(self.served, target) {
-            let lacked = replacement::newest_lacked(self.services, self.served, target, successor, predecessor).await?;
+            let lacked = replacement::newest_lacked(past, self.served, target, successor, predecessor);
             let source = self.source(successor);
             source.newest_missing = source.newest_missing.max(lacked);
             // The clock of the predecessor may be the mistake that is being corrected.
@@ -480,7 +480,6 @@ impl<'a> BackfillDraft<'a> {
                 self.source(id).clock = clock::wall();
             }
         }
-        Ok(())
     }
 
     /// Records which new tables and sources with `row_key` begin with partial coverage.

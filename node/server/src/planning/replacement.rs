@@ -13,7 +13,6 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::past::PastEvents;
 use super::{ChangePlanner, ChangeRequest, PlannedChange};
-use crate::services::NodeServices;
 
 impl ChangePlanner {
     /// The sources that the change alters in keys on which state depends, but that have never accepted an event.
@@ -26,7 +25,7 @@ impl ChangePlanner {
 
         let Ok(past) = PastEvents::list(&self.services, served).await else { return BTreeSet::new() };
         let of_events = served.sources.followed().filter(|(_, source)| !source.has_segments());
-        let idle = of_events.filter(|(id, source)| past.clock(*id, source) == Timestamp::MIN);
+        let idle = of_events.filter(|(id, _)| past.has_no_event(*id));
         change.definitions.needed_replacements(&request, served, level, idle.map(|(_, source)| source.name.clone()))
     }
 
@@ -56,27 +55,26 @@ pub(super) fn replacements<'p>(
 }
 
 /// An upper bound on the times of the events that `successor` lacks, apart from those that its topic has deleted.
-pub(super) async fn newest_lacked(
-    services: &NodeServices,
+pub(super) fn newest_lacked(
+    past: &PastEvents<'_>,
     served: &Plan,
     target: &Plan,
     successor: SourceId,
     predecessor: SourceId,
-) -> Result<Timestamp, ClassifiedError> {
+) -> Timestamp {
     let before = &served.sources[predecessor];
     let newest_imported = before.past.import.as_ref().map_or(Timestamp::MIN, |import| import.until() - Span::TICK);
     let inherited = newest_imported.max(before.past.newest_deleted).max(before.newest_in_gaps());
     if target.sources.continues(successor, predecessor) {
-        return Ok(inherited);
+        return inherited;
     }
 
-    let past = PastEvents::list(services, served).await?;
-    if past.clock(predecessor, before) == Timestamp::MIN && before.predecessor().is_none() {
+    if past.has_no_event(predecessor) && before.predecessor().is_none() {
         // The old topic was a mistake, which has given no event.
-        return Ok(Timestamp::MIN);
+        return Timestamp::MIN;
     }
     // Nothing shows whether another topic has any event of the old one.
-    Ok(inherited.max(clock::wall() + before.max_skew))
+    inherited.max(clock::wall() + before.max_skew)
 }
 
 /// Refuses a successor whose windows lack events that its predecessor has, even if they have partial coverage already.
@@ -108,9 +106,13 @@ pub(super) fn check_lost_events(served: &Plan, target: &Plan) -> Result<(), Clas
 fn import_advice(served: &Plan, predecessor: &SourcePlan) -> String {
     let name = &predecessor.name;
     let stored = served.sources.iter().filter(|it| it.name == *name && !it.is_purged() && !it.awaits_takeover());
-    let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name()))).join(", then ");
-    let imports = if predecessor.past.import.is_some() { ", and the files of its earlier imports" } else { "" };
-    format!("after the switch, `featuregrid import {name}` can add the old history, {folders} in the store{imports}")
+    let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name())));
+    // The histories overlap, so each must supply only its own interval.
+    let folders = folders.join(", and with --append ");
+    let imports = if predecessor.past.import.is_some() { "; the files of its earlier imports come first" } else { "" };
+    format!(
+        "after the switch, `featuregrid import {name}` can add the old history from the store: {folders}{imports} (docs/operate/sources.md)"
+    )
 }
 
 /// Says what each successor does not take over.

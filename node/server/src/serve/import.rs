@@ -191,6 +191,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
         newest: index.newest(),
         oldest_in_files: time(request.oldest_row_micros),
         newest_in_files: Timestamp(request.newest_row_micros),
+        newest_lacking: time(request.newest_lacking_micros),
         // Complete means that the source had no earlier events. The API assumes so if the oldest time is not stated.
         is_complete: request.complete || request.oldest_micros.is_none(),
     };

@@ -27,7 +27,7 @@ mod switch;
 
 pub use self::new_paths::NewPathCounts;
 pub use self::progress::BackfillProgress;
-pub use self::seam::{ImportProposal, ImportSeam, SeamPass};
+pub use self::seam::{ImportProposal, ImportSeam, LackingEvents, SeamPass};
 pub use self::start::{PartitionPast, RetainedLog, needed_from, views_before};
 pub use self::stretch::{BackfillDecoder, BackfillStretch, StretchOrigin};
 pub use self::switch::{BackfillEnvironment, BackfillTick, BackfillTracker, is_coordinator, may_switch};

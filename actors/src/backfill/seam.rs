@@ -18,6 +18,25 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 const HOUR: Span = Span::seconds(3600);
 
+/// Bounds on the times of some missing events, both inclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LackingEvents {
+    pub oldest: Timestamp,
+    pub newest: Timestamp,
+}
+
+impl LackingEvents {
+    /// The least bounds that include all that `gaps` have of the times in `interval`.
+    pub fn within(interval: Range<Timestamp>, gaps: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let clip = |gap: Self| Self {
+            oldest: gap.oldest.max(interval.start),
+            newest: gap.newest.min(interval.end - Span::TICK),
+        };
+        let clipped = gaps.into_iter().map(clip).filter(|gap| gap.oldest <= gap.newest);
+        clipped.reduce(|one, other| Self { oldest: one.oldest.min(other.oldest), newest: one.newest.max(other.newest) })
+    }
+}
+
 /// An import, as its client describes it.
 #[derive(Clone, Copy, Debug)]
 pub struct ImportProposal {
@@ -32,8 +51,8 @@ pub struct ImportProposal {
     /// The times of the oldest and the newest row in the files, including rows outside the interval.
     pub oldest_in_files: Timestamp,
     pub newest_in_files: Timestamp,
-    /// An upper bound on the times of the events that the files are known to lack, or [`Timestamp::MIN`].
-    pub newest_lacking: Timestamp,
+    /// What the files are known to lack in the interval.
+    pub lacking: Option<LackingEvents>,
     /// The user states that the source had no event before its imports.
     pub is_complete: bool,
 }
@@ -44,11 +63,12 @@ impl ImportProposal {
         self.from == Timestamp::MIN
     }
 
-    /// The part of the interval in which the files are known to lack events.
-    #[must_use]
-    pub fn lacking(&self) -> Option<Range<Timestamp>> {
-        let is_in_interval = self.newest_lacking > Timestamp::MIN && self.newest_lacking >= self.from;
-        is_in_interval.then(|| self.from..self.newest_lacking.min(self.until - Span::TICK) + Span::TICK)
+    /// The times within the files at which they lack events.
+    fn known_gap(&self) -> Option<Range<Timestamp>> {
+        let LackingEvents { oldest, newest } = self.lacking?;
+        // What a full import lacks before its files counts as `missing_before`, which older files can change.
+        let start = if self.replaces_all() && oldest == Timestamp::MIN { self.oldest } else { oldest };
+        Some(start..newest + Span::TICK).filter(|gap| !gap.is_empty())
     }
 
     /// Whether `past` already contains this import, so that applying it would change nothing.
@@ -174,7 +194,7 @@ impl ImportSeam {
     /// The times within the interval at which events would be missing.
     #[must_use]
     pub fn gap(&self) -> Option<Range<Timestamp>> {
-        let gaps = self.dropped().into_iter().chain(self.proposal.lacking());
+        let gaps = self.dropped().into_iter().chain(self.proposal.known_gap());
         gaps.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
     }
 
@@ -205,7 +225,10 @@ impl ImportSeam {
     /// full import or `is_complete` changes that time.
     #[must_use]
     pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
-        let ImportProposal { oldest, is_complete, .. } = self.proposal;
+        let ImportProposal { oldest, is_complete, lacking, .. } = self.proposal;
+        if lacking.is_some_and(|lacking| lacking.oldest == Timestamp::MIN) {
+            return oldest - Span::TICK;
+        }
         if is_complete {
             return Timestamp::MIN;
         }
@@ -275,7 +298,7 @@ mod tests {
             newest,
             oldest_in_files,
             newest_in_files,
-            newest_lacking: Timestamp::MIN,
+            lacking: None,
             is_complete: false,
         }
     }
@@ -323,13 +346,22 @@ mod tests {
     #[test]
     fn events_that_the_files_lack_are_a_gap_within_the_interval() {
         let earlier = earlier(NONE);
-        let gap = |lacking| {
-            let proposal = ImportProposal { newest_lacking: Timestamp(lacking), ..files(100, [110, 190], 200) };
-            let seam = seam(proposal, Some(&earlier), NONE, &[]);
+        let gap = |(oldest, newest)| {
+            let known = LackingEvents { oldest: Timestamp(oldest), newest: Timestamp(newest) };
+            let lacking = LackingEvents::within(Timestamp(100)..Timestamp(200), [known]);
+            let seam = seam(ImportProposal { lacking, ..files(100, [110, 190], 200) }, Some(&earlier), NONE, &[]);
             assert!(seam.refusal().is_none() && seam.only_adds() == seam.gap().is_none());
             seam.gap().map(|gap| gap.start.0..gap.end.0)
         };
-        assert_eq!([NONE, 99, 150, i64::MAX].map(gap), [None, None, Some(100..151), Some(100..200)]);
+        let known = [(NONE, 99), (NONE, 150), (120, i64::MAX), (200, 300)];
+        assert_eq!(known.map(gap), [None, Some(100..151), Some(120..200), None]);
+    }
+
+    #[test]
+    fn files_that_begin_late_are_not_complete() {
+        let lacking = Some(LackingEvents { oldest: Timestamp::MIN, newest: Timestamp(60) });
+        let seam = seam(ImportProposal { lacking, is_complete: true, ..files(NONE, [50, 90], 100) }, None, NONE, &[]);
+        assert_eq!((seam.missing_before(None).0, seam.gap()), (49, Some(Timestamp(50)..Timestamp(61))));
     }
 
     #[test]

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use featuregrid_archive::exported;
+use featuregrid_actors::backfill::LackingEvents;
+use featuregrid_archive::exported::ExportedHistory;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
@@ -25,7 +26,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
-    GetStatusRequest, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
+    GetStatusRequest, HistoryEnd, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
 };
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
@@ -156,7 +157,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 
 /// The request with which the cluster checks the import before any file is uploaded.
 fn dry_run_request(arguments: &ImportArguments, files: &PreparedFiles) -> anyhow::Result<ImportRequest> {
-    let PreparedFiles { ref prepared, from, newest_lacking, .. } = *files;
+    let PreparedFiles { ref prepared, from, lacking, ref history_ends, .. } = *files;
     Ok(ImportRequest {
         source: arguments.source.clone(),
         index: codec::encode(&prepared.index)?,
@@ -170,7 +171,12 @@ fn dry_run_request(arguments: &ImportArguments, files: &PreparedFiles) -> anyhow
         append: arguments.append,
         last_erasure: 0,
         stall_timeout_millis: arguments.waiting.stall_timeout_millis(),
-        newest_lacking_micros: (newest_lacking > Timestamp::MIN).then_some(newest_lacking.0),
+        oldest_lacking_micros: lacking
+            .map(|gap| gap.oldest)
+            .filter(|oldest| *oldest > Timestamp::MIN)
+            .map(|time| time.0),
+        newest_lacking_micros: lacking.map(|gap| gap.newest.0),
+        history_ends: history_ends.clone(),
     })
 }
 
@@ -178,8 +184,9 @@ struct PreparedFiles {
     prepared: PreparedImport,
     /// The start of the time interval that the files cover, or `Timestamp::MIN` if it is unbounded.
     from: Timestamp,
-    /// The newest event that the files lack, if they are an event history with a gap. Otherwise `Timestamp::MIN`.
-    newest_lacking: Timestamp,
+    /// If the files are an event history, what it lacks and where it ends.
+    lacking: Option<LackingEvents>,
+    history_ends: Vec<HistoryEnd>,
     allowed_lateness: Span,
 }
 
@@ -218,12 +225,13 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let read = |downloads: &BucketFiles| {
         let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES"));
         let paths = paths.collect::<Result<Vec<_>, _>>()?;
-        let newest_lacking = exported::newest_lacking(&paths, &plan, until + allowed_lateness)?;
+        let history = ExportedHistory::read(&paths)?;
+        let lacking = LackingEvents::within(from..until, history.gaps(&plan, allowed_lateness));
         let mut line = ProgressLine::default();
         let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
         let mut prepared = PreparedImport::read(&Arc::new(plan), source, paths, &options, progress)?;
         downloads.restore_urls(&mut prepared.warnings);
-        Ok(PreparedFiles { prepared, from, newest_lacking, allowed_lateness })
+        Ok(PreparedFiles { prepared, from, lacking, history_ends: history.ends(), allowed_lateness })
     };
     tokio::task::block_in_place(|| BucketFiles::with(read))
 }

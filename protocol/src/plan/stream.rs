@@ -7,8 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use xxhash_rust::xxh3::Xxh3;
+
 use super::{Plan, SourcePlan, SourceSuccession};
-use crate::ids::{ControlIndex, Offset, PartitionId, TopicId};
+use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, TopicId};
 use crate::manifest::Manifest;
 use crate::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use crate::range::RangeId;
@@ -149,6 +151,20 @@ impl SourcePlan {
 }
 
 impl Plan {
+    /// Identifies how the offsets of a source map to records of Kafka; `None` unless the source was resumed.
+    #[must_use]
+    pub fn binding_id(&self, source: SourceId) -> Option<u64> {
+        let binding = self.sources[self.sources.root_source(source)].stream().binding.as_ref()?;
+        let mut hasher = Xxh3::new();
+        hasher.update(&binding.resumed?.0.to_le_bytes());
+        for (number, resumption) in &binding.partitions {
+            hasher.update(&number.to_le_bytes());
+            hasher.update(&resumption.binding.first.to_le_bytes());
+            hasher.update(&resumption.binding.shift.to_le_bytes());
+        }
+        Some(hasher.digest())
+    }
+
     /// Moves the positions of a range past the records that it will never get.
     pub fn skip_lost_records(&self, positions: &mut PartitionPositions) {
         for (partition, skip) in self.skips() {

@@ -183,6 +183,7 @@ def test_events_that_the_topic_has_lost_are_flagged_until_the_old_history_is_imp
     refused = replace(shop, node, check=False).stderr
     assert "--allow-gap" in refused and "history/source=clicks" in refused
     until("the history is complete", lambda: len(list(shop.folder.glob("history/source=clicks/**/*.parquet"))) >= 4)
+    limit = time_after_skew()
     replace(shop, node, "--allow-gap", *WAIT)
     assert read(node, "clicked") == 1 and is_partial(node, "clicked")
     spine = servers.write("spine.jsonl", json.dumps({"user": "u1", "as_of": iso(time.time())}))
@@ -191,7 +192,7 @@ def test_events_that_the_topic_has_lost_are_flagged_until_the_old_history_is_imp
     assert "--no-status hides the flag partial_coverage of 1 values, for example in `n`" in trained.stderr
 
     history = shop.folder / "history/source=clicks"
-    node.command("import", "clicks", history, "--until", time_after_skew(), "--complete", *WAIT)
+    node.command("import", "clicks", history, "--until", limit, "--complete", *WAIT)
     assert read(node, "clicked") == 3 and not is_partial(node, "clicked")
     assert "earlier imports" in replace(shop, node, check=False).stderr
 
@@ -218,32 +219,39 @@ def test_histories_of_several_old_sources_are_imported_as_advised(servers, kafka
         archive(node)
     oldest, newer = re.search(r"(history/source=clicks), and with --append (history/source=\S+)", advice).groups()
 
-    node.command("import", "clicks", shop.folder / oldest, "--until", limits[0], "--complete", "--allow-gap", *WAIT)
+    first_import = ["import", "clicks", shop.folder / oldest, "--complete", "--allow-gap", "--until"]
+    assert "lacks events from" in node.command(*first_import, limits[1], *WAIT).stderr, "the folder ends before"
+    assert "lacks events" not in node.command(*first_import, limits[0], *WAIT).stderr
     assert read(node, "clicked") == 3 and is_partial(node, "clicked")
     node.command("import", "clicks", shop.folder / newer, "--until", limits[1], "--append", *WAIT)
     assert read(node, "clicked") == 3 and not is_partial(node, "clicked")
 
 
-@pytest.mark.parametrize("cause", ["resume", "lost file"])
-def test_gap_of_an_imported_history_keeps_its_flag(servers, kafka, cause):
+@pytest.mark.parametrize("cause", ["resume", "first file", "last file"])
+def test_gap_of_an_imported_history_is_flagged_until_other_files_close_it(servers, kafka, cause):
     shop = TwoTopics(servers, kafka, "sources: { clicks: { max_skew: 1s } }")
     node = shop.node(*HISTORY)
     history = shop.folder / "history/source=clicks"
     send_clicks(shop, ts=millis(), time=millis())
     node.command("sources", "stop", "clicks")
-    first_files = list(history.glob("**/*.parquet"))
     if cause == "resume":
         send_clicks(shop, ts=millis(), time=millis())
     shop.clicks.delete_records(1)
     resume(node, "clicks", "--allow-gap")
     send_clicks(shop, ts=millis(), time=millis())
     archive(node)
+    limit = time_after_skew()
     replace(shop, node, "--allow-gap", *WAIT)
-    if cause == "lost file":
-        first_files[0].unlink()
+    if cause != "resume":
+        sorted(history.glob("**/00000-*.parquet"))[0 if cause == "first file" else -1].unlink()
 
-    done = node.command("import", "clicks", history, "--until", time_after_skew(), "--complete", *WAIT)
+    done = node.command("import", "clicks", history, "--until", limit, "--complete", *WAIT)
     assert "an event history that lacks events" in done.stderr and is_partial(node, "clicked")
+
+    export = servers.write("export.jsonl", "\n".join(json.dumps(click("u1", time=millis(ago))) for ago in (-600, 0)))
+    interval = ["--from", iso(time.time() - 3600), "--until", limit]
+    node.command("import", "clicks", export, *interval, "--complete", *WAIT)
+    assert not is_partial(node, "clicked")
 
 
 def test_other_topic_has_a_gap_that_later_replacements_keep(servers, kafka):

@@ -230,6 +230,24 @@ def test_derived_source_passes_a_gap_from_before_the_first_history_file(servers,
     assert 1 <= read(node, "again") <= 2 and is_partial(node, "again")
 
 
+def test_training_set_flags_a_gap_that_the_history_has_not_reached(servers, kafka):
+    shop = TwoTopics(servers, kafka, DERIVED)
+    node = shop.node("--history-every", "1h")
+    send(shop.clicks)
+    await_count(node, "again", 1)
+    node.command("sources", "stop", "clicks")
+    send(shop.clicks)
+    shop.clicks.delete_records(1)
+    resume(node, "clicks", "--allow-gap")
+
+    spine = servers.write("spine.jsonl", json.dumps({"user": "u1", "as_of": millis()}))
+    table = servers.path("table.jsonl")
+    featuregrid(
+        "training-set", shop.file, "--events", shop.folder, "--spine", spine, "--features", "again", "-o", table
+    )
+    assert json.loads(table.read_text())["flags"] == {"n": ["partial_coverage"]}
+
+
 def test_mirror_that_is_behind_repeats_nothing(servers, kafka):
     shop = TwoTopics(servers, kafka)
     node = shop.node(*HISTORY)

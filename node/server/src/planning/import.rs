@@ -20,7 +20,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::backfill::{ImportProposal, ImportSeam, fills};
+use featuregrid_actors::backfill::{ImportProposal, ImportSeam, LackingEvents, fills};
 use featuregrid_archive::PastError;
 use featuregrid_base::clock;
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
@@ -261,9 +261,13 @@ impl ImportDraft<'_> {
 
     /// Warns if the files are an event history that has a gap itself.
     fn lacking_warning(&self) -> Option<String> {
-        let newest = self.proposal.lacking()?.end - Span::TICK;
+        let LackingEvents { oldest, newest } = self.proposal.lacking?;
+        let (from, advice) = match oldest {
+            Timestamp::MIN => (String::new(), "import that time from other files with --from and --complete"),
+            _ => (format!("from {oldest} "), "set --until before it, or import that time from other files with --from"),
+        };
         Some(format!(
-            "the files are an event history that lacks events up to {newest}, so windows that reach these have partial coverage; to close the gap, import its time from other files with --from"
+            "the files are an event history that lacks events {from}up to {newest}, so windows that reach these have partial coverage; to close the gap, {advice}"
         ))
     }
 

@@ -204,13 +204,14 @@ impl ApplyAttempt<'_> {
         self.check_target(&planned.target)?;
 
         self.add_warnings(&mut planned, must_wait);
-        if !request.dry_run && !request.remove_sources.is_empty() {
+        let ends_sources = !request.remove_sources.is_empty() || !request.replace_sources.is_empty();
+        if !request.dry_run && ends_sources {
             self.complete_history().await;
         }
         carry_out(node, rights, planned, request.dry_run, deadline).await
     }
 
-    /// Writes the event history before a source is removed, because nothing is added to it afterwards.
+    /// Writes the event history before a source is removed or replaced, because nothing is added to it afterwards.
     async fn complete_history(self) {
         if let Some(writer) = &self.node.history_writer {
             // The record of the history's end tells training sets if this has not succeeded.

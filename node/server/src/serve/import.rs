@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
-use featuregrid_actors::backfill::ImportProposal;
+use featuregrid_actors::backfill::{ImportProposal, LackingEvents};
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_archive::exported::gaps_after;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_files::import::{find_source, put_file, stored_rows};
+use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::definition::is_backfill_within;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -71,7 +73,8 @@ async fn check_or_begin(
 ) -> Result<v1::ImportResponse, ClassifiedError> {
     let source = find_source(&served, node.plans.format_level(), &request.source)?;
     let index: ImportIndex = codec::decode(&request.index).map_err(ClassifiedError::invalid)?;
-    let proposal = proposal(node, &request, &index)?;
+    let gaps = known_gaps(node, &served, &served.sources[source], &request).await?;
+    let proposal = proposal(node, &request, &index, gaps)?;
     let id = proposal.id;
     let last_erasure = served.erasures.last_index().0;
     if !request.dry_run && request.last_erasure < last_erasure {
@@ -175,7 +178,30 @@ fn backfill_is_running(node: &Node, rights: &CallerRights<'_>, served: &Plan) ->
     ClassifiedError::refused(format!("a backfill is running; wait for it (`featuregrid status`), {otherwise}"))
 }
 
-fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, ClassifiedError> {
+/// What the files lack if they are an event history: the gaps that the client has found, and those after its files.
+async fn known_gaps(
+    node: &Node,
+    served: &Plan,
+    source: &SourcePlan,
+    request: &v1::ImportRequest,
+) -> Result<Vec<LackingEvents>, ClassifiedError> {
+    let oldest = request.oldest_lacking_micros.map_or(Timestamp::MIN, Timestamp);
+    let mut gaps =
+        Vec::from_iter(request.newest_lacking_micros.map(|newest| LackingEvents { oldest, newest: Timestamp(newest) }));
+    if !request.history_ends.is_empty() {
+        let coverage = get_stored(&*node.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
+        let starts = get_stored(&*node.objects, &ObjectKey::HistoryStarts).await?.unwrap_or_default();
+        gaps.extend(gaps_after(&request.history_ends, served, &coverage, &starts, source.allowed_lateness));
+    }
+    Ok(gaps)
+}
+
+fn proposal(
+    node: &Node,
+    request: &v1::ImportRequest,
+    index: &ImportIndex,
+    gaps: Vec<LackingEvents>,
+) -> Result<ImportProposal, ClassifiedError> {
     if request.append || request.from_micros.is_some() {
         node.plans.format_level().require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;
     }
@@ -191,7 +217,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
         newest: index.newest(),
         oldest_in_files: time(request.oldest_row_micros),
         newest_in_files: Timestamp(request.newest_row_micros),
-        newest_lacking: time(request.newest_lacking_micros),
+        lacking: LackingEvents::within(time(request.from_micros)..index.until, gaps),
         // Complete means that the source had no earlier events. The API assumes so if the oldest time is not stated.
         is_complete: request.complete || request.oldest_micros.is_none(),
     };

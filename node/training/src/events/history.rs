@@ -97,16 +97,7 @@ impl HistoryGroup {
             } else {
                 self.check_gap(reader, previous_end.as_ref(), Some(&footer.from), feed)?;
             }
-            // The maximum event time of a file does not include the events that its source has lost before.
-            let gaps = self.source(feed).stream().gaps.iter();
-            let passed = gaps.filter(|gap| gap.ends.get(&partition.number()).is_some_and(|end| *end <= footer.to.next));
-            let newest_lost = passed.map(|gap| gap.newest).max();
-            if newest_lost > reported_gap {
-                reported_gap = newest_lost;
-                let place = format!("source `{}`", self.source(feed).root_name());
-                let newest = newest_lost.unwrap_or(Timestamp::MIN);
-                self.report_missing(Path::new(&place), footer.from.next, newest, "it was resumed after a gap", feed)?;
-            }
+            self.report_resume_gaps(footer.from.next..footer.to.next, &mut reported_gap, feed)?;
             // The file is a placeholder for records that never reached the history.
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
@@ -116,7 +107,30 @@ impl HistoryGroup {
             file.send(partition.source(), feed)?;
         }
 
+        // The history may not have reached a gap yet, while rows of the spine have.
+        if matches!(self.end, GroupEnd::EndOfHistory) {
+            let next = previous_end.map_or(0, |end| end.next);
+            self.report_resume_gaps(next..Offset::MAX, &mut reported_gap, feed)?;
+        }
         self.check_gap_after_group(reader, previous_end.as_ref(), feed)
+    }
+
+    /// Reports the events that the source has lost up to the end of `offsets`, unless they were `reported`. The maximum
+    /// event time of a file does not include these events.
+    fn report_resume_gaps(
+        &self,
+        offsets: Range<Offset>,
+        reported: &mut Option<Timestamp>,
+        feed: &mut EventFeed<'_, '_>,
+    ) -> anyhow::Result<()> {
+        let gaps = self.source(feed).stream().gaps.iter();
+        let passed = gaps.filter(|gap| gap.ends.get(&self.partition.number()).is_some_and(|end| *end <= offsets.end));
+        let Some(newest) = passed.map(|gap| gap.newest).max().filter(|newest| Some(*newest) > *reported) else {
+            return Ok(());
+        };
+        *reported = Some(newest);
+        let place = format!("source `{}`", self.source(feed).root_name());
+        self.report_missing(Path::new(&place), offsets.start, newest, "it was resumed after a gap", feed)
     }
 
     /// Reports the records that are missing between `group_end` and whatever follows the group.

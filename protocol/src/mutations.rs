@@ -190,6 +190,10 @@ mutations! {
     S19ResendEndsEarly => "s19_resend_ends_early",
     /// Frames before the position of a sink wait for that sink.
     S20PacesBeforePosition => "s20_paces_before_position",
+    /// A restored owner does not raise the generation of a position that the lost cluster has committed.
+    S21KeepsLostVersion => "s21_keeps_lost_version",
+    /// A restored sink adopts a position from after a resume that was lost.
+    S22AdoptsLostBinding => "s22_adopts_lost_binding",
     /// A rebuilt view continues with the event ids of the view that it replaces.
     G1IdsNotHandedOver => "g1_ids_not_handed_over",
     /// A replica switches although its backfill is not complete.

@@ -6,5 +6,7 @@ mod positions;
 
 pub use self::dead_letter::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkRecord};
 pub use self::erasure::SinkKey;
-pub use self::positions::{IntervalProgress, PositionTable, PositionVersion, SinkPosition, SinkPositions};
+pub use self::positions::{
+    CommittedPositions, IntervalProgress, PositionTable, PositionVersion, SinkPosition, SinkPositions,
+};
 pub use crate::position::LogCursor;

@@ -24,6 +24,7 @@ pub use self::size::parse_ranges;
 use crate::plan::RunPlan;
 use crate::report::{InvariantViolation, RunReport};
 use crate::scenarios::{self, Scenario, erasure};
+use crate::sinks::restore;
 use crate::windows::golden::{self, GoldenError};
 use crate::world::{self, recording::RunRecording};
 use crate::{changes, derived, replacement, tables, truncation};
@@ -188,6 +189,7 @@ fn run_recorded<'t>(
         name if name == erasure::TABLES.name => tables::run_erasures(plan.seed, trace),
         name if name == erasure::CHANGES.name => changes::run_erasures(plan.seed, trace),
         name if name == derived::SCENARIO.name => derived::run(plan.seed, trace),
+        name if name == restore::SCENARIO.name => restore::run(plan.seed, trace),
         name if name == replacement::SCENARIO.name => replacement::run(plan.seed, trace),
         name if name == truncation::SCENARIO.name => truncation::run(plan.seed, trace),
         _ => world::run_recorded(plan, trace, recording),
@@ -336,6 +338,7 @@ fn all_scenarios() -> impl Iterator<Item = Scenario> {
         changes::SCENARIO,
         derived::SCENARIO,
         replacement::SCENARIO,
+        restore::SCENARIO,
         truncation::SCENARIO,
     ])
 }

@@ -1,9 +1,10 @@
 //! Sinks under test: a simulated [`destination`], the [`expected`] records, a [`rig`] that runs the engine without a
-//! cluster, and the exhaustive search of [`handover`].
+//! cluster, the exhaustive search of [`handover`], and the scenario [`restore`].
 
 pub mod destination;
 pub mod expected;
 pub mod handover;
+pub mod restore;
 pub mod rig;
 #[cfg(test)]
 mod tests;

@@ -651,6 +651,8 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::ErasureProgress
             | ObjectKey::NodeErasure(_)
             | ObjectKey::CopyRecord
+            | ObjectKey::Restores
+            | ObjectKey::ReplayMarks(..)
             | ObjectKey::SinkResend(_)
             | ObjectKey::History(_) => {}
         }

@@ -10,7 +10,7 @@ use featuregrid_protocol::ids::{Epoch, NodeId, Offset, PartitionId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::sinks::{LogCursor, SinkFailure, SinkPositions, SinkRecord};
+use featuregrid_protocol::sinks::{CommittedPositions, LogCursor, SinkFailure, SinkRecord};
 
 use super::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::ports::{MonotonicTime, RequestId, StoreReply, StoreRequest};
@@ -45,7 +45,7 @@ pub enum SinkReply {
     Evaluated(SinkTicket, Vec<RangeEvaluation>),
     Predicted(SinkTicket, Result<Vec<f64>, SinkError>),
     /// The positions that earlier transactions have committed.
-    Opened(SinkTicket, Result<SinkPositions, String>),
+    Opened(SinkTicket, Result<Vec<CommittedPositions>, String>),
     /// One outcome per record. In a transaction, any failed record means that the transaction was aborted, and `Err`
     /// means that its outcome is unknown.
     Sent(SinkTicket, Result<Vec<DeliveryOutcome>, String>),
@@ -61,6 +61,8 @@ pub enum SinkError {
     Internal(String),
     /// The record becomes a dead letter.
     Permanent(SinkFailure, String),
+    /// The record was deliberately not written, and counts as filtered.
+    Ignored,
 }
 
 impl SinkError {
@@ -85,6 +87,8 @@ pub struct SinkBatch {
     pub records: Vec<Arc<SinkRecord>>,
     /// The grants that must still be valid when the batch is sent.
     pub grants: BTreeSet<RangeGrant>,
+    /// The indexes of the records that have no grant: logged reads and replayed dead letters.
+    pub ungranted: BTreeSet<usize>,
     pub transaction: Option<SinkTransaction>,
 }
 
@@ -94,7 +98,7 @@ pub struct SinkTransaction {
     /// started from positions that do not include the transaction.
     pub session: SinkTicket,
     /// The positions to commit together with the records.
-    pub positions: SinkPositions,
+    pub positions: CommittedPositions,
 }
 
 impl SinkBatch {

@@ -213,8 +213,10 @@ impl SinkEngine {
                 }
             }
             SinkReply::Opened(ticket, reply) => {
-                for runner in runners {
-                    runner.on_opened(now, ticket, &reply, &mut self.positions);
+                if let Some(history) = &self.history {
+                    for runner in runners {
+                        runner.on_opened(now, ticket, &reply, history, &mut self.positions);
+                    }
                 }
             }
             SinkReply::Sent(ticket, reply) => {

@@ -7,7 +7,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
-use featuregrid_protocol::sinks::{PositionTable, PositionVersion, SinkPosition, SinkPositions};
+use featuregrid_protocol::sinks::{PositionTable, SinkPosition, SinkPositions};
 use featuregrid_protocol::time::Span;
 
 use super::RangeGrant;
@@ -77,6 +77,19 @@ impl PositionStore {
     pub(super) fn record(&mut self, sink: &SinkPlan, checkpoint: &SinkCheckpoint) {
         advance(self.me, self.table(sink), checkpoint);
         self.changes += 1;
+    }
+
+    /// Applies [`PositionTable::take_over`] to each range, and returns whether anything has changed.
+    pub(super) fn take_over(&mut self, sink: &SinkPlan, checkpoint: &SinkCheckpoint) -> bool {
+        let me = self.me;
+        let table = self.table(sink);
+        let mut has_changed = false;
+        for (RangeGrant { range, epoch, .. }, position) in checkpoint {
+            has_changed |= table.take_over(*range, *epoch, me, position);
+        }
+        self.changes += u64::from(has_changed);
+        self.is_urgent |= has_changed;
+        has_changed
     }
 
     /// What the positions of a sink will be after these checkpoints.
@@ -196,15 +209,8 @@ impl PositionStore {
     }
 }
 
-/// Applies a checkpoint to `table`, except to ranges that have a position from a later owner. Versions compare first by
-/// epoch, which rises with each owner, and then by sequence.
 fn advance(writer: NodeId, table: &mut PositionTable, checkpoint: &SinkCheckpoint) {
     for (RangeGrant { range, epoch, .. }, position) in checkpoint {
-        let before = table.0.get(range).map(|(version, _)| *version);
-        let version =
-            PositionVersion { epoch: *epoch, sequence: before.map_or(0, |previous| previous.sequence + 1), writer };
-        if before < Some(version) {
-            table.0.insert(*range, (version, Arc::clone(position)));
-        }
+        table.advance(*range, *epoch, writer, position);
     }
 }

@@ -143,6 +143,7 @@ impl ModelPredictor {
                 sink: Arc::clone(&self.sink),
                 records: questions.iter().map(|question| Arc::clone(&question.record)).collect(),
                 grants: questions.iter().filter_map(|question| question.grant).collect(),
+                ungranted: (0..questions.len()).filter(|at| questions[*at].grant.is_none()).collect(),
                 transaction: None,
             };
             let ticket = context.tickets.next_id();
@@ -168,6 +169,7 @@ impl ModelPredictor {
             Err(SinkError::Unavailable(why)) => self.retry_whole(now, questions, why),
             Err(SinkError::Internal(why)) if !is_overdue_internal_error => self.retry_whole(now, questions, why),
             Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) => self.bisect(questions, why),
+            Err(SinkError::Ignored) => self.retry_whole(now, questions, "the request was ignored"),
         }
     }
 
@@ -177,7 +179,7 @@ impl ModelPredictor {
             Err(SinkError::Internal(_)) => self.model.retry_for.max(SEARCH_TIME_MIN),
             // A bisection that is under way continues with the time that it has.
             Err(SinkError::Permanent(..)) => return,
-            Ok(_) | Err(SinkError::Unavailable(_)) => Span(0),
+            Ok(_) | Err(SinkError::Unavailable(_) | SinkError::Ignored) => Span(0),
         };
         for question in questions {
             question.search_time = search_time;

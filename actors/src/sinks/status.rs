@@ -11,7 +11,7 @@ pub struct SinkCounts {
     /// position.
     pub triggered: u64,
     pub sent: u64,
-    /// The records that failed a condition of the sink, or were erased.
+    /// The records that failed a condition of the sink, were erased, or were ignored by the destination.
     pub filtered: u64,
     /// The records that failed permanently and became dead letters.
     pub dead: u64,

@@ -7,7 +7,11 @@
 //! A merge takes a position whole, never field by field. The reason is that a sink with `every` sends a record when an
 //! interval closes, and a correction for each event that arrives later. To tell whether an event arrived before or
 //! after the close, `cursors` and `interval` must be from the same moment.
+//!
+//! A restore takes the epochs of the ranges back, whereas Kafka still has the versions that the lost cluster has
+//! committed. So the upper half of a version's epoch is a *generation*, which an owner raises to get past those.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,7 +45,7 @@ pub struct IntervalProgress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PositionVersion {
-    /// Rises with each new owner of the range.
+    /// The generation, followed by the range's epoch, which rises with each new owner.
     pub epoch: Epoch,
     /// Rises within an epoch.
     pub sequence: u64,
@@ -55,6 +59,18 @@ pub struct PositionTable(pub BTreeMap<RangeId, (PositionVersion, Arc<SinkPositio
 /// All positions that a node has written or read, by the name of the sink and the index of the change that added it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkPositions(pub BTreeMap<(String, ControlIndex), PositionTable>);
+
+const GENERATION_SHIFT: u32 = 32;
+
+impl PositionVersion {
+    fn generation(self) -> u64 {
+        self.epoch.0 >> GENERATION_SHIFT
+    }
+}
+
+fn in_generation(generation: u64, epoch: Epoch) -> Epoch {
+    Epoch(generation << GENERATION_SHIFT | epoch.0)
+}
 
 impl SinkPosition {
     /// This position for a sink of `source`. Cursors of another source are those of a replaced one with the same
@@ -86,7 +102,38 @@ impl PositionTable {
         if enabled(Mutation::H4SinkIgnoresParent) {
             return self.0.get(&range);
         }
-        range.and_ancestors().find_map(|candidate| self.0.get(&candidate))
+        // After a restore, a range may also have a position from a split that was lost, but of an earlier generation.
+        let entries = range.and_ancestors().filter_map(|candidate| self.0.get(&candidate));
+        entries.min_by_key(|(version, _)| Reverse(version.generation()))
+    }
+
+    /// Stores the position that `writer` has reached as the owner in `epoch`, unless a later owner has stored one.
+    pub fn advance(&mut self, range: RangeId, epoch: Epoch, writer: NodeId, position: &Arc<SinkPosition>) {
+        let before = self.0.get(&range).map(|(version, _)| *version);
+        let sequence = before.map_or(0, |previous| previous.sequence + 1);
+        let version = PositionVersion { epoch: self.version_epoch(range, epoch), sequence, writer };
+        if before < Some(version) {
+            self.0.insert(range, (version, Arc::clone(position)));
+        }
+    }
+
+    fn version_epoch(&self, range: RangeId, epoch: Epoch) -> Epoch {
+        in_generation(self.get(range).map_or(0, |(version, _)| version.generation()), epoch)
+    }
+
+    /// Raises the generation of a range if a lost cluster has written a version that its owner in `epoch` could not
+    /// replace. Returns whether it did. The owner must still have had its lease after the table was read, because only
+    /// that rules out that the version is its successor's (protocol S, rule 8).
+    pub fn take_over(&mut self, range: RangeId, epoch: Epoch, writer: NodeId, position: &Arc<SinkPosition>) -> bool {
+        let own = self.version_epoch(range, epoch);
+        let overlapping = self.0.iter().filter(|(other, _)| range.includes(**other) || other.includes(range));
+        let is_foreign = |other: RangeId, epoch: Epoch| epoch > own || (epoch == own && other.bits > range.bits);
+        let foreign = overlapping.filter(|(other, (version, _))| is_foreign(**other, version.epoch));
+        let Some(newest) = foreign.map(|(_, (version, _))| version.generation()).max() else { return false };
+
+        let version = PositionVersion { epoch: in_generation(newest + 1, epoch), sequence: 0, writer };
+        self.0.insert(range, (version, Arc::clone(position)));
+        true
     }
 
     pub fn merge(&mut self, other: Self) {
@@ -96,6 +143,14 @@ impl PositionTable {
             }
         }
     }
+}
+
+/// The positions that one node has committed in a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CommittedPositions {
+    /// The [`Plan::binding_id`] of the sink's source, which tells to which records the offsets refer.
+    pub binding: Option<u64>,
+    pub positions: SinkPositions,
 }
 
 impl SinkPositions {
@@ -153,6 +208,30 @@ mod tests {
         let version = PositionVersion { epoch: Epoch(epoch), sequence: 0, writer: NodeId(1) };
         let table = PositionTable([(RangeId::WHOLE, (version, Arc::default()))].into());
         SinkPositions([(("scores".to_owned(), ControlIndex(0)), table)].into())
+    }
+
+    #[test]
+    fn owner_gets_past_the_versions_of_a_lost_cluster_and_of_its_splits() {
+        let child = RangeId::split_evenly(2)[0];
+        let position = |next| {
+            Arc::new(SinkPosition {
+                cursors: [(PartitionId(0), LogCursor::start(next))].into(),
+                ..SinkPosition::default()
+            })
+        };
+        for lost_range in [RangeId::WHOLE, child] {
+            let mut lost = PositionTable::default();
+            lost.advance(lost_range, Epoch(7), NodeId(1), &position(50));
+            let mut table = lost.clone();
+            assert!(table.take_over(RangeId::WHOLE, Epoch(3), NodeId(2), &position(50)));
+            assert!(!table.take_over(RangeId::WHOLE, Epoch(4), NodeId(3), &position(50)));
+            table.advance(RangeId::WHOLE, Epoch(4), NodeId(3), &position(60));
+            table.advance(RangeId::WHOLE, Epoch(3), NodeId(2), &position(55));
+            table.merge(lost);
+            assert_eq!(table.delivered(child, PartitionId(0)), Some(60));
+            table.advance(child, Epoch(5), NodeId(3), &position(70));
+            assert_eq!(table.delivered(child, PartitionId(0)), Some(70));
+        }
     }
 
     #[test]

@@ -269,6 +269,8 @@ impl SimStore {
             | ObjectKey::ErasureProgress
             | ObjectKey::NodeErasure(_)
             | ObjectKey::CopyRecord
+            | ObjectKey::Restores
+            | ObjectKey::ReplayMarks(..)
             | ObjectKey::SinkResend(_)
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
             ObjectKey::Part(..)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch};
 use featuregrid_actors::sinks::{SinkTicket, SinkTransaction};
 use featuregrid_protocol::ids::NodeId;
-use featuregrid_protocol::sinks::{SinkPositions, SinkRecord};
+use featuregrid_protocol::sinks::{CommittedPositions, SinkRecord};
 
 #[derive(Debug, Default)]
 pub struct SimDestination {
@@ -14,15 +14,22 @@ pub struct SimDestination {
     pub records: BTreeMap<String, Vec<Arc<SinkRecord>>>,
     /// The session of each transactional id that is not fenced.
     producers: BTreeMap<(String, NodeId), SinkTicket>,
-    committed: SinkPositions,
+    /// The last positions of each transactional id.
+    committed: BTreeMap<(String, NodeId), CommittedPositions>,
 }
 
 impl SimDestination {
     /// Returns the committed positions.
-    pub fn open(&mut self, sink: &str, node: NodeId, session: SinkTicket, fence: &BTreeSet<NodeId>) -> SinkPositions {
+    pub fn open(
+        &mut self,
+        sink: &str,
+        node: NodeId,
+        session: SinkTicket,
+        fence: &BTreeSet<NodeId>,
+    ) -> Vec<CommittedPositions> {
         self.producers.retain(|(name, node), _| name != sink || !fence.contains(node));
         self.producers.insert((sink.to_owned(), node), session);
-        self.committed.clone()
+        self.committed.iter().filter(|((name, _), _)| name == sink).map(|(_, positions)| positions.clone()).collect()
     }
 
     pub fn receive(&mut self, node: NodeId, batch: &SinkBatch) -> Result<Vec<DeliveryOutcome>, String> {
@@ -30,7 +37,7 @@ impl SimDestination {
             if self.producers.get(&(batch.sink.name.clone(), node)) != Some(session) {
                 return Err("the producer is fenced".to_owned());
             }
-            self.committed.merge(positions.clone());
+            self.committed.insert((batch.sink.name.clone(), node), positions.clone());
         }
         self.records.entry(batch.sink.name.clone()).or_default().extend(batch.records.iter().cloned());
         Ok(vec![Ok(()); batch.records.len()])

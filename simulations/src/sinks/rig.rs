@@ -12,7 +12,7 @@ use featuregrid_actors::sinks::{
     HeldFrames, RangeEvaluation, RangeTask, SinkCommand, SinkEngine, SinkEnvironment, SinkEvaluator, SinkFeed,
     SinkReply, SourcePartition, TriggerChunk,
 };
-use featuregrid_protocol::ids::{Epoch, NodeId, PartitionId};
+use featuregrid_protocol::ids::{Epoch, NodeId, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -68,6 +68,11 @@ impl SinkRig {
             payload: Some(payload),
             ..RawRecord::default()
         });
+    }
+
+    /// Continues the log at a later offset.
+    pub fn skip_to(&mut self, offset: Offset) {
+        self.decoder.advance_to(offset);
     }
 
     /// Applies what was appended, ticks the engine, and returns the commands that are not for the shard.

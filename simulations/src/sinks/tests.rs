@@ -6,9 +6,7 @@ use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreRequest};
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkCommand, SinkCounts, SinkError, SinkReply};
 use featuregrid_protocol::ids::{ControlIndex, NodeId};
-use featuregrid_protocol::sinks::{
-    DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkPositions, SinkRecord,
-};
+use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkRecord};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{codec, definition};
 use serde_json::{Value as Json, json};
@@ -84,7 +82,7 @@ impl Run {
                 }
                 SinkReply::Store(self.store.perform(0, &request))
             }
-            SinkCommand::Open { ticket, .. } => SinkReply::Opened(ticket, Ok(SinkPositions::default())),
+            SinkCommand::Open { ticket, .. } => SinkReply::Opened(ticket, Ok(Vec::new())),
             SinkCommand::Send(ticket, batch) if self.fenced > 0 && batch.records.len() > 1 => {
                 self.fenced -= 1;
                 SinkReply::Sent(ticket, Err("fenced".to_owned()))

@@ -79,6 +79,10 @@ def test_replaced_source_counts_each_event_once(seeds):
     assert result["violations"] == 0 and result["marks"].keys() >= marks
 
 
+def test_exactly_once_sink_continues_after_a_restore():
+    assert result_of("sim", "run", "restore", "--seeds", "0..300")["violations"] == 0
+
+
 def test_equal_seeds_give_equal_traces():
     once, twice = (result_of("sim", "run", "all", "--seeds", "0..3")["trace_hash"] for _ in range(2))
     assert once == twice

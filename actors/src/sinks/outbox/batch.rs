@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::sink::{HttpDestination, SinkDestination, SinkPlan};
+use featuregrid_protocol::sinks::CommittedPositions;
 use featuregrid_protocol::time::Span;
 
 use super::{Entry, SinkOutbox};
@@ -110,17 +111,22 @@ impl SinkOutbox {
         }
 
         let grants = open.grants(sink);
-        let transaction = self.session.map(|session| SinkTransaction {
-            session,
-            positions: context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint)),
+        let of_records = open.entries.iter().filter(|entry| entry.record().is_some()).enumerate();
+        let ungranted = of_records.filter(|(_, entry)| matches!(entry, Entry::Record { grant: None, .. }));
+        let ungranted = ungranted.map(|(at, _)| at).collect();
+        let transaction = self.session.map(|session| {
+            let positions = context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint));
+            let binding = context.history.latest().plan.binding_id(sink.source);
+            SinkTransaction { session, positions: CommittedPositions { binding, positions } }
         });
 
         self.paced_until = Some(next_batch_time(sink, records.len(), self.paced_until, context));
         let ticket = context.tickets.next_id();
         open.ticket = Some(ticket);
-        context
-            .commands
-            .push(SinkCommand::Send(ticket, SinkBatch { sink: Arc::clone(sink), records, grants, transaction }));
+        context.commands.push(SinkCommand::Send(
+            ticket,
+            SinkBatch { sink: Arc::clone(sink), records, grants, ungranted, transaction },
+        ));
     }
 
     /// How many of the ready entries form the next batch.
@@ -180,7 +186,8 @@ impl SinkOutbox {
             Ok(outcomes) => (outcomes, None),
             Err(why) => (Vec::new(), Some(why)),
         };
-        let is_aborted = sink.is_transactional() && outcomes.iter().any(Result::is_err);
+        let is_failure = |outcome: &DeliveryOutcome| !matches!(outcome, Ok(()) | Err(SinkError::Ignored));
+        let is_aborted = sink.is_transactional() && outcomes.iter().any(is_failure);
         let mut outcomes = outcomes.into_iter();
 
         // The outcomes have the order of the records. Checkpoints stay in the batch, and so do the records to send
@@ -190,6 +197,7 @@ impl SinkOutbox {
             let Some(record) = entry.record() else { return true };
             match outcomes.next() {
                 Some(Ok(())) if !is_aborted && !failed_keys.contains(&record.key) => self.counts.sent += 1,
+                Some(Err(SinkError::Ignored)) => self.counts.filtered += 1,
                 Some(Err(SinkError::Permanent(reason, why))) => {
                     self.fail(of_record(record, reason, why));
                     batch.dead_letters = self.dead_letters.added;

@@ -19,16 +19,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::sinks::{LogCursor, PositionTable, SinkPosition, SinkPositions};
+use featuregrid_protocol::sinks::{CommittedPositions, LogCursor, PositionTable, SinkPosition, SinkPositions};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::{RangeCursor, SinkRunner};
+use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
 use crate::sinks::engine::TickContext;
 use crate::sinks::pacing::PacingCredit;
-use crate::sinks::position_store::PositionStore;
+use crate::sinks::position_store::{PositionStore, SinkCheckpoint};
 use crate::sinks::{RangeGrant, SinkCommand, SinkTicket};
 
 /// The time that the previous owner gets to finish its requests and to store its position (trace S5 in
@@ -89,6 +91,8 @@ impl SinkRunner {
         context.positions.needs_load |= not_loaded.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
 
         if !self.sink().is_transactional() {
+            // A copy that another tool has made may have later positions than manifests.
+            take_over(self.sink(), &loaded, context.positions);
             self.begin(&loaded, context);
             return true;
         }
@@ -119,7 +123,13 @@ impl SinkRunner {
                 self.session = ProducerSession::Opening(ticket, loaded);
             }
             ProducerSession::Registering(registration, grants) if *registration <= context.positions.stored => {
-                let still_granted: Vec<_> = grants.drain(..).filter(|grant| loaded.contains(grant)).collect();
+                grants.retain(|grant| loaded.contains(grant));
+                if take_over(&self.evaluator.sink, grants, context.positions) {
+                    // The first registration could not replace the versions of a lost cluster.
+                    *registration = context.positions.changes;
+                    return;
+                }
+                let still_granted = std::mem::take(grants);
                 self.begin(&still_granted, context);
                 self.session = ProducerSession::Open(context.now);
             }
@@ -132,7 +142,8 @@ impl SinkRunner {
         &mut self,
         now: MonotonicTime,
         ticket: SinkTicket,
-        reply: &Result<SinkPositions, String>,
+        reply: &Result<Vec<CommittedPositions>, String>,
+        history: &ActivationHistory,
         positions: &mut PositionStore,
     ) {
         let grants = match &mut self.session {
@@ -140,13 +151,12 @@ impl SinkRunner {
             _ => return,
         };
 
-        self.session = match reply {
+        let committed = reply.clone().and_then(|committed| self.merge_committed(committed, history));
+        self.session = match committed {
             Ok(committed) => {
-                positions.known.merge(committed.clone());
+                positions.known.merge(committed);
                 // Storing the same positions again records this node as their writer.
-                let table = positions.table(self.sink());
-                let unchanged =
-                    grants.iter().map(|grant| (*grant, position_of(self.sink(), table, grant.range))).collect();
+                let unchanged = stored_positions(self.sink(), &grants, positions);
                 positions.record(self.sink(), &unchanged);
                 positions.hurry();
                 self.outbox.retry.error = None;
@@ -154,10 +164,38 @@ impl SinkRunner {
                 ProducerSession::Registering(positions.changes, grants)
             }
             Err(why) => {
-                self.outbox.retry.fail(now, why.clone());
+                self.outbox.retry.fail(now, why);
                 ProducerSession::Closed
             }
         };
+    }
+
+    /// Merges the committed positions, except those from after a resume that a restore has undone. Their offsets may
+    /// belong to other records now, which the sink would skip.
+    fn merge_committed(
+        &mut self,
+        committed: Vec<CommittedPositions>,
+        history: &ActivationHistory,
+    ) -> Result<SinkPositions, String> {
+        let name = &self.evaluator.sink.name;
+        let binding_in = |plan: &Plan| plan.binding_id(plan.sink(name)?.source);
+        let known: BTreeSet<u64> = history.iter().filter_map(|activation| binding_in(&activation.plan)).collect();
+        let plan = &history.latest().plan;
+        let is_stopped = plan.sources[plan.sources.root_source(self.sink().source)].stop_offsets().is_some();
+
+        let mut merged = SinkPositions::default();
+        for CommittedPositions { binding, positions } in committed {
+            if binding.is_none_or(|binding| known.contains(&binding)) || enabled(Mutation::S22AdoptsLostBinding) {
+                merged.merge(positions);
+            } else if is_stopped {
+                // The previous owner may have learned of a resume before this node.
+                return Err("its source is stopped; `featuregrid sources resume` continues it".to_owned());
+            } else {
+                let notice = "the cluster was restored to before a resume of its source, so records may be sent again";
+                self.outbox.dead_letters.last_error = Some(notice.to_owned());
+            }
+        }
+        Ok(merged)
     }
 
     /// Starts these ranges at their stored positions.
@@ -205,6 +243,17 @@ impl SinkRunner {
         }
         position
     }
+}
+
+fn stored_positions(sink: &SinkPlan, grants: &[RangeGrant], positions: &mut PositionStore) -> SinkCheckpoint {
+    let table = positions.table(sink);
+    grants.iter().map(|grant| (*grant, position_of(sink, table, grant.range))).collect()
+}
+
+/// Lets these ranges get past the versions of a lost cluster. The caller has just checked the lease.
+fn take_over(sink: &SinkPlan, grants: &[RangeGrant], positions: &mut PositionStore) -> bool {
+    let unchanged = stored_positions(sink, grants, positions);
+    !enabled(Mutation::S21KeepsLostVersion) && positions.take_over(sink, &unchanged)
 }
 
 /// The stored position of a range. A range without one starts where the sink was added.

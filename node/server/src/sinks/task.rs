@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::sinks::{SinkCommand, SinkEnvironment, SinkReply, SourcePartition};
+use featuregrid_actors::sinks::{SinkCommand, SinkEnvironment, SinkError, SinkReply, SourcePartition};
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::retry::wait_until;
@@ -214,6 +214,13 @@ impl Driver {
     /// Starts the task of a command. The reply repeats the command's `ticket`, by which the engine matches the two.
     fn perform(&mut self, command: SinkCommand) {
         let context = Arc::clone(&self.sinks.context);
+        if context.services.restores.is_drill()
+            && let Some(reply) = drill_reply(&command)
+        {
+            self.running.spawn(std::future::ready(reply));
+            return;
+        }
+
         let began = clock::monotonic();
         match command {
             SinkCommand::Store(request) => {
@@ -256,6 +263,20 @@ impl Driver {
                 })
             }
         };
+    }
+}
+
+/// In a drill, the reply to a command that would reach another system. The positions of sinks still advance, so that
+/// erasures and stops can be tried.
+fn drill_reply(command: &SinkCommand) -> Option<SinkReply> {
+    match command {
+        SinkCommand::Store(_) | SinkCommand::Fetch { .. } | SinkCommand::Evaluate { .. } => None,
+        // No prediction is ever delivered, so any value will do.
+        SinkCommand::Predict(ticket, batch) => Some(SinkReply::Predicted(*ticket, Ok(vec![0.0; batch.records.len()]))),
+        SinkCommand::Open { ticket, .. } => Some(SinkReply::Opened(*ticket, Ok(Vec::new()))),
+        SinkCommand::Send(ticket, batch) => {
+            Some(SinkReply::Sent(*ticket, Ok(vec![Err(SinkError::Ignored); batch.records.len()])))
+        }
     }
 }
 

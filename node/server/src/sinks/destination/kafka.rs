@@ -19,7 +19,7 @@ use featuregrid_kafka::{KafkaCluster, batch_limit, create_if_missing, read_topic
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::sink::{KafkaDestination, SinkDestination, SinkPlan};
-use featuregrid_protocol::sinks::SinkPositions;
+use featuregrid_protocol::sinks::CommittedPositions;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -29,6 +29,8 @@ use crate::sinks::SinkContext;
 
 /// Short segments let compaction keep the positions topic small, because each `open` reads all of it.
 const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "600000")];
+/// The header with [`CommittedPositions::binding`].
+const BINDING_HEADER: &str = "featuregrid-binding";
 
 #[derive(Default)]
 pub(in crate::sinks) struct KafkaSink {
@@ -55,7 +57,7 @@ impl KafkaSink {
         sink: &SinkPlan,
         session: SinkTicket,
         fence: &BTreeSet<NodeId>,
-    ) -> anyhow::Result<SinkPositions> {
+    ) -> anyhow::Result<Vec<CommittedPositions>> {
         let cluster = cluster(context, None)?;
         let topic = positions_topic(context);
         let mut current = self.producer.lock();
@@ -157,7 +159,8 @@ impl KafkaSink {
         if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
             if is_all_delivered {
                 let key = format!("{}{}", id_prefix(context, &batch.sink), context.services.me.node);
-                let message = SinkMessage { key, payload: codec::encode(positions)?, headers: Vec::new() };
+                let headers = Vec::from_iter(positions.binding.map(|binding| (BINDING_HEADER, binding.to_string())));
+                let message = SinkMessage { key, payload: codec::encode(&positions.positions)?, headers };
                 producer
                     .send(&positions_topic(context), &[&message], &is_allowed)
                     .into_iter()
@@ -186,22 +189,22 @@ fn producer_for<'p>(
     current.as_mut().filter(|open| open.session == session).context("the transactional producer was replaced")
 }
 
-/// Merges the latest positions of all nodes. Each node writes under its own key, which starts with the sink's `prefix`.
-fn read_positions(cluster: &KafkaCluster, topic: &str, prefix: &str) -> anyhow::Result<SinkPositions> {
+/// The latest positions of all nodes. Each node writes under its own key, which starts with the sink's `prefix`.
+fn read_positions(cluster: &KafkaCluster, topic: &str, prefix: &str) -> anyhow::Result<Vec<CommittedPositions>> {
     let mut latest = BTreeMap::new();
     read_topic(cluster, topic, |_, record| {
         if let (Some(key), Some(payload)) = (record.key, record.payload)
             && key.starts_with(prefix.as_bytes())
         {
-            latest.insert(key.to_vec(), payload.to_vec());
+            latest.insert(key.to_vec(), (record.headers.number(BINDING_HEADER), payload.to_vec()));
         }
     })?;
 
-    let mut positions = SinkPositions::default();
-    for payload in latest.values() {
-        positions.merge(codec::decode(payload).with_context(|| format!("topic `{topic}`"))?);
-    }
-    Ok(positions)
+    let decode = |(binding, payload): (Option<u64>, Vec<u8>)| {
+        let positions = codec::decode(&payload).with_context(|| format!("topic `{topic}`"))?;
+        Ok(CommittedPositions { binding, positions })
+    };
+    latest.into_values().map(decode).collect()
 }
 
 fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<KafkaCluster> {

@@ -3,19 +3,24 @@
 //! Each write runs a Lua script that compares the record's version with a *guard*, the version last written for the
 //! entity. A version consists of the epoch, which grows whenever a key range changes its owner, and a sequence number.
 //! So a former owner cannot overwrite newer values (`docs/internals/protocols.md`, S R3).
+//!
+//! A restore takes the epochs back. An owner that is refused, and still has its lease afterwards, knows that the guard
+//! is not that of a successor. It writes again, on the condition that the guard is unchanged (S R8).
 
 mod feast_layout;
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use featuregrid_actors::sinks::encode::to_text;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
-use featuregrid_protocol::key;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan, SinkSlot};
 use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::Value;
 use futures_util::{StreamExt, stream};
 use redis::aio::MultiplexedConnection;
@@ -28,6 +33,9 @@ use crate::sinks::{SinkContext, unavailable};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const IN_FLIGHT: usize = 256;
+const TAKEN_OVER_MAX: usize = 4096;
+/// How long the status shows another writer after it was last noticed.
+const RIVAL_LIFETIME: Span = Span::seconds(60);
 static WRITE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redis/write.lua")));
 
 #[derive(Clone)]
@@ -36,9 +44,14 @@ enum Connection {
     Cluster(ClusterConnection),
 }
 
-/// The connection is replaced after an error.
 #[derive(Default)]
-pub(super) struct RedisSink(Mutex<Option<Connection>>);
+pub(super) struct RedisSink {
+    /// Replaced after an error.
+    connection: Mutex<Option<Connection>>,
+    /// Some entities whose guards this node has replaced. If it must replace one again, the other writer still runs.
+    taken_over: parking_lot::Mutex<BTreeSet<KeyHash>>,
+    rival: OnceLock<ObstacleReporter>,
+}
 
 impl RedisSink {
     pub(super) async fn send(
@@ -47,19 +60,24 @@ impl RedisSink {
         to: &RedisDestination,
         batch: &SinkBatch,
     ) -> anyhow::Result<Vec<DeliveryOutcome>> {
-        let mut current = self.0.lock().await;
+        let mut current = self.connection.lock().await;
         let timed_out = || format!("connection `{}` does not answer", to.connection);
         let connection = match current.take() {
             Some(connection) => connection,
             None => tokio::time::timeout(TIMEOUT, connect(context, to)).await.with_context(timed_out)??,
         };
 
-        // The last record of an entity replaces the others.
-        let last: BTreeMap<&[u8], usize> =
-            batch.records.iter().enumerate().map(|(at, record)| (&record.key[..], at)).collect();
+        // The newest record of an entity replaces the others. That is its last one, unless dead letters are replayed.
+        let version = |at: &usize| (batch.records[*at].epoch, batch.records[*at].sequence);
+        let mut last: BTreeMap<&[u8], usize> = BTreeMap::new();
+        for (at, record) in batch.records.iter().enumerate() {
+            let newest = last.entry(&record.key).or_insert(at);
+            *newest = std::cmp::max_by_key(*newest, at, version);
+        }
         let indexes: Vec<usize> = last.values().copied().collect();
-        let writes =
-            stream::iter(indexes).map(|at| write(connection.clone(), context, to, batch, at)).buffered(IN_FLIGHT);
+        let writes = stream::iter(indexes)
+            .map(|at| self.deliver(connection.clone(), context, to, batch, at))
+            .buffered(IN_FLIGHT);
         let written: Vec<_> = tokio::time::timeout(2 * TIMEOUT, writes.collect()).await.with_context(timed_out)?;
         // The connection was taken out above. Put it back for the next batch, unless it has failed.
         if !written.iter().any(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))) {
@@ -68,6 +86,48 @@ impl RedisSink {
 
         let by_key: BTreeMap<_, _> = last.into_keys().zip(written).collect();
         Ok(batch.records.iter().map(|record| by_key[&record.key[..]].clone()).collect())
+    }
+
+    /// Writes the record with the index `at`, also over the guard of a lost cluster.
+    async fn deliver(
+        &self,
+        mut connection: Connection,
+        context: &SinkContext,
+        to: &RedisDestination,
+        batch: &SinkBatch,
+        at: usize,
+    ) -> DeliveryOutcome {
+        let Some(guard) = write(&mut connection, context, to, batch, at, "").await? else { return Ok(()) };
+        // A replayed dead letter is older than what the entity has got since.
+        if batch.ungranted.contains(&at) {
+            return Err(SinkError::Ignored);
+        }
+
+        // `write` fails if the node has lost the range.
+        let refusing_guard = write(&mut connection, context, to, batch, at, &guard).await?;
+        self.note_takeover(&batch.sink.name, &batch.records[at].key);
+        match refusing_guard {
+            Some(_) => Err(unavailable(format!("connection `{}`: another writer has a later version", to.connection))),
+            None => Ok(()),
+        }
+    }
+
+    fn note_takeover(&self, sink: &str, key: &[u8]) {
+        let mut taken_over = self.taken_over.lock();
+        if taken_over.is_empty() {
+            tracing::warn!(sink, "Redis has later versions than this cluster, as after a restore; they are replaced");
+        }
+        let hash = KeyHash::of(key);
+        if taken_over.contains(&hash) {
+            let obstacle = self.rival.get_or_init(|| ObstacleReporter::new(ObstacleCause::Sink));
+            obstacle.report(
+                format!("sink `{sink}`: another cluster, started from a copy of this store, writes to the same Redis"),
+                "stop it, and run `featuregrid sinks resend`; to try a backup, use `serve --drill`",
+            );
+            obstacle.expire_after(RIVAL_LIFETIME);
+        } else if taken_over.len() < TAKEN_OVER_MAX {
+            taken_over.insert(hash);
+        }
     }
 }
 
@@ -110,16 +170,18 @@ async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result
     connect.await.map_err(|error| anyhow::anyhow!("connection `{name}`: {error}"))
 }
 
+/// Runs the script, which may replace the guard `replaced`. Returns the guard that has refused the write, if any.
 async fn write(
-    mut connection: Connection,
+    connection: &mut Connection,
     context: &SinkContext,
     to: &RedisDestination,
     batch: &SinkBatch,
     at: usize,
-) -> DeliveryOutcome {
-    let call = script_call(context, to, &batch.sink, &batch.records[at])?;
+    replaced: &str,
+) -> Result<Option<String>, SinkError> {
+    let call = script_call(context, to, &batch.sink, &batch.records[at], replaced)?;
     context.check_rights(batch)?;
-    let written = match &mut connection {
+    let written = match connection {
         Connection::Single(connection) => call.invoke_async(connection).await,
         Connection::Cluster(connection) => call.invoke_async(connection).await,
     };
@@ -130,17 +192,19 @@ async fn write(
     })
 }
 
-/// Builds the call of the write script for one record. The first arguments are the guard's value and the TTL in
-/// milliseconds; the rest depends on the layout.
+/// Builds the call of the write script for one record. The first arguments are the guard's value, the TTL in
+/// milliseconds and `replaced`; the rest depends on the layout.
 fn script_call(
     context: &SinkContext,
     to: &RedisDestination,
     sink: &SinkPlan,
     record: &SinkRecord,
+    replaced: &str,
 ) -> Result<ScriptInvocation<'static>, SinkError> {
     let mut call = WRITE.prepare_invoke();
     call.arg(format!("{:016x}:{}:{}", context.cluster.0, record.epoch.0, record.sequence))
-        .arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000));
+        .arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000))
+        .arg(replaced);
 
     let guard = format!("_fg:{}", sink.name);
     if to.layout == RedisLayout::Plain {

@@ -58,6 +58,7 @@ pub mod mutations;
 pub mod position;
 pub mod range;
 pub mod request;
+pub mod replay_marks;
 pub mod row;
 pub mod schema;
 pub mod shared;

@@ -41,6 +41,8 @@ impl<'a> RecordHeaders<'a> {
     /// On a replayed dead letter, the offset of the original record, if the views rejected it. A rejected record stays
     /// in the event history, so without this header a training set could count both the original and the replay.
     pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
+    /// On a replayed dead letter, the partition id and the offset of the original, as `PARTITION:OFFSET`.
+    pub const REPLAY_OF: &'static str = "featuregrid-replay-of";
     /// In a table log, the canonical key of a row that is deleted because the source no longer has it. With `row_key`,
     /// every record carries its key in this header, and an empty key marks a dead letter that changes no row.
     pub const ROW_KEY: &'static str = "featuregrid-key";
@@ -120,7 +122,9 @@ impl<'a> RecordHeaders<'a> {
         Timestamp::parse(str::from_utf8(self.last(Self::FIRST_TIMESTAMP)?).ok()?).ok()
     }
 
-    pub(crate) fn number<T: std::str::FromStr>(self, name: &str) -> Option<T> {
+    /// The value of the last header of this name, if that is a number.
+    #[must_use]
+    pub fn number<T: std::str::FromStr>(self, name: &str) -> Option<T> {
         str::from_utf8(self.last(name)?).ok()?.parse().ok()
     }
 

@@ -40,6 +40,8 @@
 //! erasure/progress                        the last erasure that is complete in snapshots and objects
 //! erasure/node/0000000002                 the same for the replicas and the data folder of node 2
 //! copy/record                             in a copy of a store: whether it is complete
+//! copy/restores                           when the cluster was started from a copy
+//! replayed/0000000003/00000000000000000012   which dead letters in block 12 of a partition were replayed
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
 
@@ -119,6 +121,10 @@ pub enum ObjectKey {
     NodeErasure(NodeId),
     /// Written by `featuregrid store copy`.
     CopyRecord,
+    /// When the cluster was started from a copy.
+    Restores,
+    /// The replayed dead letters in one block of a partition's offsets.
+    ReplayMarks(PartitionId, u64),
 }
 
 /// A set of names that can be listed.
@@ -156,6 +162,7 @@ pub enum ObjectPrefix {
     Lookups,
     Health,
     NodeNames,
+    ReplayMarks,
     /// The names that begin with this text: usually a folder, but it may end inside a file name.
     Path(String),
 }
@@ -333,6 +340,11 @@ impl ObjectKey {
                 )
             }
             "copy" if name == "record" => Self::CopyRecord,
+            "copy" if name == "restores" => Self::Restores,
+            "replayed" => {
+                let (partition, block) = name.split_once('/')?;
+                Self::ReplayMarks(PartitionId(partition.parse().ok()?), block.parse().ok()?)
+            }
             "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
             "sink-resend" => Self::SinkResend(name.into()),
             "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
@@ -393,6 +405,8 @@ impl fmt::Display for ObjectKey {
             Self::HealthReference => write!(f, "health/reference"),
             Self::Usage => write!(f, "usage/reads"),
             Self::CopyRecord => write!(f, "copy/record"),
+            Self::Restores => write!(f, "copy/restores"),
+            Self::ReplayMarks(partition, block) => write!(f, "replayed/{:010}/{block:020}", partition.0),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
             Self::SinkResend(sink) => write!(f, "sink-resend/{sink}"),
             Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
@@ -472,6 +486,7 @@ impl ObjectPrefix {
             }
             Self::Lookups => "lookups/".to_owned(),
             Self::NodeNames => "node/".to_owned(),
+            Self::ReplayMarks => "replayed/".to_owned(),
             Self::Health => "health/".to_owned(),
             Self::SinkPositions => "sink-position/".to_owned(),
             Self::SinkDeadLetters => "sink-dead/".to_owned(),
@@ -508,6 +523,8 @@ mod tests {
             any::<(u16, [u8; 16])>().prop_map(|(n, guid)| {
                 (ObjectKey::SchemaUse(SourceId(n), SchemaId::Guid(guid)), ObjectPrefix::SchemaUses(SourceId(n)))
             }),
+            any::<(u32, u64)>()
+                .prop_map(|(n, block)| (ObjectKey::ReplayMarks(PartitionId(n), block), ObjectPrefix::ReplayMarks)),
             any::<u32>().prop_map(|n| (ObjectKey::NodeErasure(NodeId(n)), ObjectPrefix::All)),
             ranges().prop_map(|range| (ObjectKey::Manifest(range), ObjectPrefix::Manifests)),
             (ranges(), any::<u64>())

@@ -52,10 +52,12 @@ pub enum CrashPoint {
     DuringErasureRewrite,
     /// A node has copied a file without the erased records, and has not renamed the copy.
     DuringErasureCleanup,
+    /// Dead letters are appended again, but not marked as replayed.
+    InReplay,
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::InUpload,
         Self::UploadToCas,
         Self::CasToCommit,
@@ -75,6 +77,7 @@ impl CrashPoint {
         Self::AfterErasureDecision,
         Self::DuringErasureRewrite,
         Self::DuringErasureCleanup,
+        Self::InReplay,
     ];
 
     /// The name used in the environment variables.
@@ -96,6 +99,7 @@ impl CrashPoint {
             Self::BeforeDerivedSegment => "before_derived_segment",
             Self::AfterDerivedSegment => "after_derived_segment",
             Self::InFill => "in_fill",
+            Self::InReplay => "in_replay",
             Self::BeforeErasureDecision => "before_erasure_decision",
             Self::AfterErasureDecision => "after_erasure_decision",
             Self::DuringErasureRewrite => "during_erasure_rewrite",

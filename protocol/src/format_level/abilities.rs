@@ -127,4 +127,6 @@ impl FormatLevel {
     pub const SOURCE_CHANGES: Self = Self::FIVE;
     /// A request for the pages of a range names the definitions that they must follow.
     pub const INDEXED_PAGES: Self = Self::FIVE;
+    /// The object store records which dead letters were replayed.
+    pub const STORED_REPLAYS: Self = Self::FIVE;
 }

@@ -1,10 +1,11 @@
 //! Dead letters: late or unusable records, with the reason. `file` and `topic` store them, and `writer` batches the
-//! writes. `erasure` leaves out those of erased keys.
+//! writes. `erasure` leaves out those of erased keys, and `replays` records which were replayed.
 
 pub(crate) mod counted;
 mod entry;
 pub(crate) mod erasure;
 pub mod file;
+pub(crate) mod replays;
 pub mod topic;
 pub mod writer;
 
@@ -32,6 +33,8 @@ pub enum DeadLetterError {
     Topic(#[from] LogError),
     #[error("cannot tell whether a dead letter is erased: {0}")]
     Schema(ClassifiedError),
+    #[error("cannot tell or record which dead letters were replayed: {0}")]
+    Marks(ClassifiedError),
 }
 
 impl From<DeadLetterError> for ClassifiedError {
@@ -39,7 +42,9 @@ impl From<DeadLetterError> for ClassifiedError {
         match error {
             DeadLetterError::File { .. } => Self::unavailable(error),
             DeadLetterError::Damaged { .. } => Self::damaged(error),
-            DeadLetterError::Schema(ref cause) => cause.clone().map_message(|_| error.to_string()),
+            DeadLetterError::Schema(ref cause) | DeadLetterError::Marks(ref cause) => {
+                cause.clone().map_message(|_| error.to_string())
+            }
             DeadLetterError::Topic(error) => Self::from(error).context("dead letters"),
         }
     }
@@ -83,6 +88,11 @@ impl DeadLetter {
         // At format level 1, the embedded log must stay readable for releases that do not support headers.
         if level >= FormatLevel::RECORD_HEADERS {
             self.add_replay_headers(timestamp);
+        }
+        if level >= FormatLevel::STORED_REPLAYS {
+            let original = format!("{}:{}", self.partition.0, self.offset);
+            self.headers.retain(|(name, _)| name != RecordHeaders::REPLAY_OF);
+            self.headers.push((RecordHeaders::REPLAY_OF.to_owned(), Some(original.into_bytes())));
         }
         NewRecord {
             source: self.partition.source(),

@@ -37,6 +37,7 @@ use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
 use crate::ingest::dead_letters::DeadLetter;
 use crate::ingest::dead_letters::erasure::DeadLetterEraser;
+use crate::ingest::dead_letters::replays::{ReplayLedger, ReplayState};
 use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;
@@ -211,6 +212,7 @@ impl Admin for AdminService {
                 .collect(),
             sources_needing_upgrade: sources_needing_upgrade(&plan),
             stopped_sources: stopped.map(|source| source.name.clone()).collect(),
+            warnings: self.node.warnings.clone(),
             lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self
@@ -357,6 +359,9 @@ impl Admin for AdminService {
         request: Request<v1::ReplayDeadLettersRequest>,
     ) -> Result<Response<v1::ReplayDeadLettersResponse>, Status> {
         let (_, caller, v1::ReplayDeadLettersRequest { filter, dry_run }) = request.into_parts();
+        if !dry_run {
+            self.node.require_appendable()?;
+        }
         let filter = filter.unwrap_or_default();
         let selection = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.clone())?;
         let node = Arc::clone(&self.node);
@@ -554,11 +559,19 @@ fn stream_dead_letters(
     let plan = node.router.plan();
     let hidden = CallerRights::of(caller, &plan, SEEING).hidden_names();
 
+    let mut ledger = match ReplayLedger::open(node) {
+        Ok(ledger) => ledger,
+        Err(error) => {
+            let _ = sender.blocking_send(Err(ClassifiedError::from(error).into()));
+            return;
+        }
+    };
+
     // Returns whether the client wants more.
     let mut send = |dead_letter: DeadLetter| {
         shown += 1;
         let explanation = examiner.explain(&dead_letter).map(|text| hidden.redact(&text));
-        let message = wire(node, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
+        let message = wire(node, &mut ledger, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
         let is_sent = sender.blocking_send(message).is_ok();
         is_sent && (limit == 0 || shown < limit)
     };
@@ -631,7 +644,11 @@ fn source_name(node: &Node, partition: PartitionId) -> String {
     node.router.plan().source(partition.source()).map_or_else(String::new, |source| source.name.clone())
 }
 
-fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, ClassifiedError> {
+fn wire(
+    node: &Node,
+    ledger: &mut ReplayLedger<'_>,
+    dead_letter: DeadLetter,
+) -> Result<v1::DeadLetter, ClassifiedError> {
     Ok(v1::DeadLetter {
         source: source_name(node, dead_letter.partition),
         partition: dead_letter.partition.number(),
@@ -642,6 +659,6 @@ fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, Classifi
         timestamp_micros: dead_letter.timestamp.0,
         key: dead_letter.key,
         payload: dead_letter.payload,
-        replayed: node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?,
+        replayed: ledger.state(dead_letter.partition, dead_letter.offset)? == ReplayState::Replayed,
     })
 }

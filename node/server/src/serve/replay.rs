@@ -3,19 +3,21 @@
 //! An *import* replaces the events of an interval of time with those from files, so it may already contain the event of
 //! a dead letter.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
-use featuregrid_base::clock;
 use featuregrid_files::schemas::OfflineSchemas;
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{ObjectKind, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::reexamine::{DeadLetterExaminer, ImportOverlap};
 use super::rights::CallerRights;
 use crate::ingest::dead_letters::erasure::DeadLetterEraser;
+use crate::ingest::dead_letters::replays::{ReplayLedger, ReplayState};
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 
@@ -28,7 +30,10 @@ struct DeadLetterReplay<'a> {
     dry_run: bool,
     examiner: DeadLetterExaminer,
     eraser: DeadLetterEraser,
+    ledger: ReplayLedger<'a>,
     batch: Vec<DeadLetter>,
+    /// The lowest offset of a dead letter in each partition, whether it is selected or not.
+    oldest: BTreeMap<PartitionId, Offset>,
     /// The number of records selected for the replay. A dry run counts these records, but appends none.
     matched: u64,
     replayed: u64,
@@ -40,6 +45,10 @@ struct DeadLetterReplay<'a> {
     erased: u64,
     /// The dead letters of stopped, removed and replaced sources.
     unread: u64,
+    /// The records that were left out, because another replay has claimed them.
+    claimed: u64,
+    /// The records that were left out, because nothing tells whether they were replayed.
+    unknown: u64,
 }
 
 /// The dead letters that a caller has requested and is allowed to access.
@@ -77,8 +86,7 @@ impl DeadLetterSelection {
     }
 }
 
-/// Appends the matching dead letters that were not replayed yet. A batch is marked as replayed after it is appended, so
-/// a crash between the two steps replays at most one batch twice.
+/// Appends the matching dead letters that were not replayed yet.
 pub(super) fn replay(
     node: &Node,
     selection: &DeadLetterSelection,
@@ -92,13 +100,17 @@ pub(super) fn replay(
         dry_run,
         examiner,
         eraser: DeadLetterEraser::latest(&node.plans, &node.objects),
+        ledger: ReplayLedger::open(node)?,
         batch: Vec::new(),
+        oldest: BTreeMap::new(),
         matched: 0,
         replayed: 0,
         after_import: 0,
         replaced: 0,
         erased: 0,
         unread: 0,
+        claimed: 0,
+        unknown: 0,
     };
 
     let mut added = Ok(());
@@ -109,16 +121,39 @@ pub(super) fn replay(
     added?;
     replay.flush()?;
 
-    Ok(v1::ReplayDeadLettersResponse {
+    let reply = v1::ReplayDeadLettersResponse {
         matched: replay.matched,
         replayed: replay.replayed,
         warnings: replay.warnings(),
-    })
+    };
+    if !dry_run {
+        let needed_from = needed_marks(node, &replay.oldest);
+        replay.ledger.finish(needed_from.as_ref())?;
+    }
+    Ok(reply)
+}
+
+/// The offsets from which marks are needed: those of the `oldest` dead letters, and those of the records that the log
+/// still has, which may be rejected again. `None` if other nodes have dead letters in their own files.
+fn needed_marks(node: &Node, oldest: &BTreeMap<PartitionId, Offset>) -> Option<OffsetVector> {
+    if node.dead_letter_topic.is_none() && node.cluster_members.is_some() {
+        return None;
+    }
+    let mut needed_from = OffsetVector::default();
+    for partition in node.progress.readable_partitions() {
+        let earliest = node.log.bounds(partition).ok()?.earliest;
+        needed_from.0.insert(partition, oldest.get(&partition).map_or(earliest, |offset| earliest.min(*offset)));
+    }
+    Some(needed_from)
 }
 
 impl DeadLetterReplay<'_> {
     fn add(&mut self, dead_letter: DeadLetter) -> Result<(), DeadLetterError> {
         let node = self.node;
+        let DeadLetter { partition, offset, .. } = dead_letter;
+        let oldest = self.oldest.entry(partition).or_insert(offset);
+        *oldest = offset.min(*oldest);
+
         // Records of tables and derived sources are never replayed: an old row would replace a newer one, and the
         // parent of a derived source would get the event twice.
         let plan = node.plans.latest();
@@ -131,13 +166,22 @@ impl DeadLetterReplay<'_> {
         if is_unread && !is_table_or_derived && self.selection.matches(&dead_letter) {
             self.unread += 1;
         }
-        if is_table_or_derived
-            || is_unread
-            || dead_letter.payload.is_none()
-            || !self.selection.matches(&dead_letter)
-            || node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?
-        {
+        if is_table_or_derived || is_unread || dead_letter.payload.is_none() || !self.selection.matches(&dead_letter) {
             return Ok(());
+        }
+        match self.ledger.state(partition, offset)? {
+            ReplayState::Pending => {}
+            ReplayState::Replayed => return Ok(()),
+            ReplayState::Claimed => {
+                self.claimed += 1;
+                return Ok(());
+            }
+            ReplayState::Unknown if self.selection.filter.offset.is_none() => {
+                self.unknown += 1;
+                return Ok(());
+            }
+            ReplayState::Unknown if self.dry_run => {}
+            ReplayState::Unknown => self.ledger.release(partition, offset)?,
         }
 
         let Some(dead_letter) = self.eraser.filter(dead_letter)? else {
@@ -186,17 +230,16 @@ impl DeadLetterReplay<'_> {
             return Ok(());
         }
 
-        let level = self.node.plans.format_level();
-        let places: Vec<_> = self.batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
-        let records: Vec<_> =
-            self.batch.drain(..).map(|dead_letter| dead_letter.into_replay(clock::wall(), level)).collect();
-        self.node.log.append(&records)?;
-        self.replayed += places.len() as u64;
-        self.node.dead_letter_file.set_replayed(&places)
+        let selected = self.batch.len() as u64;
+        let replayed = self.ledger.replay(std::mem::take(&mut self.batch))?;
+        self.replayed += replayed;
+        // A concurrent replay has taken the others.
+        self.matched -= selected - replayed;
+        Ok(())
     }
 
     fn warnings(&self) -> Vec<String> {
-        let Self { after_import, replaced, erased, unread, .. } = *self;
+        let Self { after_import, replaced, erased, unread, claimed, unknown, .. } = *self;
         let twice = (after_import > 0).then(|| format!(
             "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, and otherwise only while the event history or the topic has them; to settle that, import that time again with --from and --until"
         ));
@@ -207,6 +250,12 @@ impl DeadLetterReplay<'_> {
         let unread = (unread > 0).then(|| {
             format!("{unread} records are left out, because their source is stopped, removed or being replaced")
         });
-        twice.into_iter().chain(left_out).chain(erased).chain(unread).collect()
+        let claimed = (claimed > 0).then(|| format!(
+            "{claimed} records are left out, because another replay has begun to append them; if that was interrupted, repeat the command in five minutes"
+        ));
+        let unknown = (unknown > 0).then(|| format!(
+            "{unknown} records are left out, because the topic no longer shows whether they were replayed before a restore or an interruption; to replay one nevertheless, select it with --partition and --offset"
+        ));
+        [twice, left_out, erased, unread, claimed, unknown].into_iter().flatten().collect()
     }
 }

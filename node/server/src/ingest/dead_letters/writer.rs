@@ -196,7 +196,9 @@ fn report_failure(error: DeadLetterError, obstacle: &ObstacleReporter) {
     match error {
         DeadLetterError::Topic(error) => error.report(obstacle),
         DeadLetterError::Damaged { .. } => obstacle.report(error.to_string(), "then restart"),
-        DeadLetterError::Schema(_) => obstacle.report(error.to_string(), "check the object store"),
+        DeadLetterError::Schema(_) | DeadLetterError::Marks(_) => {
+            obstacle.report(error.to_string(), "check the object store")
+        }
         DeadLetterError::File { path, error } => {
             obstacle.report(format!("a write to {path}: {error}"), "check disk space and permissions");
         }

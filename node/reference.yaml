@@ -70,6 +70,11 @@ node:
   # Range: true or false. Default: false. Flag: --one-partition-after-the-other.
   one_partition_after_the_other: false
 
+  # Try a backup beside production. The store must be a fresh copy. The node reads the topics, but writes nothing to Kafka or to
+  # any sink, and talks only to other nodes of a drill.
+  # Range: true or false. Default: false. Flag: --drill.
+  drill: false
+
   # Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, even if its address changes.
   # Without a name, host name and port of gossip.listen are used.
   # Range: a name. Default: not set. Flag: --name.

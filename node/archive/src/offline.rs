@@ -13,6 +13,7 @@ use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::store_copy::Restores;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::catalog::SourceHistory;
@@ -133,6 +134,11 @@ impl HistoryReader {
     /// created the cluster.
     pub fn first_backlog(&self) -> Result<FirstBacklog, PastError> {
         Ok(self.record(ObjectKey::FirstBacklog)?.unwrap_or_default())
+    }
+
+    /// The starts of the cluster from copies of its store.
+    pub fn restores(&self) -> Result<Restores, PastError> {
+        Ok(self.record(ObjectKey::Restores)?.unwrap_or_default())
     }
 
     /// An entry of the control log of the cluster that wrote the history.

@@ -42,6 +42,7 @@ use crate::history::HistorySettings;
 use crate::node::retention::LocalRetention;
 use crate::serve::ConsoleOptions;
 use crate::sinks::SinkSettings;
+use crate::store::restores::StoreUse;
 use crate::tls::{ClientCertificates, TlsIdentity, TlsSettings};
 
 /// The default of `node.ranges`.
@@ -91,6 +92,8 @@ pub struct NodeConfig {
     pub disk_budget: DiskBudget,
     /// `node.one_partition_after_the_other`
     pub one_after_the_other: bool,
+    /// `node.drill`
+    pub store_use: StoreUse,
     /// The section `gossip`, with name, zone and weight; `None` for a single node.
     pub grid: Option<ClusterSettings>,
     /// `store.url`; `None` is the folder in `node.data`.
@@ -206,6 +209,7 @@ impl NodeConfig {
             memory_budget: parse_size(budget).ok(),
             disk_budget,
             one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),
+            store_use: if effective.get("node.drill") == Some("true") { StoreUse::Drill } else { StoreUse::Production },
             grid: grid(effective)?,
             store: text("store.url").and_then(|text| StoreLocation::parse(&text).ok()),
             bucket: bucket(effective)?,

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::supervisor::SupervisorMessage;
-use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_base::error::{ClassifiedError, StoreTimeoutError};
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::log::{LogError, OpenLog};
 use featuregrid_base::retry::wait_until;
@@ -27,7 +27,7 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::RecordError;
 use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::definition::DefinitionSet;
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::ids::{Nonce, Offset, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::position::{OffsetVector, common, offsets};
 use featuregrid_protocol::range::RangeId;
@@ -52,6 +52,7 @@ use crate::services::NodeServices;
 use crate::sinks::{NodeSinks, SinkSettings};
 use crate::state::outage::LogOutage;
 use crate::store::RestorableError;
+use crate::store::restores::StoreUse;
 use crate::tables::NodeTables;
 use crate::telemetry::freshness::FreshnessTracker;
 use crate::usage::UsageTracker;
@@ -80,6 +81,9 @@ pub struct NodeSettings {
     pub data: Arc<DataDir>,
     /// The cluster's object store. Defaults to a folder in `data`.
     pub objects: Option<Arc<dyn ObjectStore>>,
+    pub store_use: StoreUse,
+    /// What `status` should warn of for as long as the node runs.
+    pub warnings: Vec<String>,
     /// Number of ranges of a new cluster, a power of two.
     pub ranges: u32,
     /// The number of shards. If `None`, it is derived from the number of cores.
@@ -130,6 +134,8 @@ impl NodeSettings {
             outage_staleness: None,
             data,
             objects: None,
+            store_use: StoreUse::Production,
+            warnings: Vec::new(),
             ranges,
             shards: None,
             max_reads: featuregrid_admission::MAX_READS,
@@ -173,6 +179,9 @@ pub enum NodeStartError {
     Store(#[from] StoreTimeoutError),
     #[error(transparent)]
     DeadLetters(#[from] DeadLetterError),
+    /// A restore cannot be recorded, or the store does not fit the use of `--drill`.
+    #[error(transparent)]
+    Restore(ClassifiedError),
     /// Loading the definitions, acquiring the lease or claiming ranges failed.
     #[error(transparent)]
     Ownership(#[from] OwnershipTaskError),
@@ -198,6 +207,10 @@ pub struct CatchUpError(String);
 
 /// A running node. It dereferences to its services.
 pub struct Node {
+    /// See [`NodeSettings::warnings`].
+    pub warnings: Vec<String>,
+    /// The id of the cluster.
+    pub cluster: Nonce,
     pub services: Arc<NodeServices>,
     /// How old events are when they become visible.
     pub freshness: Arc<FreshnessTracker>,

@@ -24,6 +24,7 @@ use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::store_copy::Restores;
 use featuregrid_tables::sources::TableSources;
 use tokio::runtime::Handle;
 
@@ -72,6 +73,8 @@ pub struct NodeServices {
     pub has_history: bool,
     /// Makes this node write the event history of all partitions now.
     pub history_flush: Arc<AtomicBool>,
+    /// The starts of the cluster from copies of its store, as they were known at this node's start.
+    pub restores: Restores,
 
     pub router: Arc<ReadRouter>,
     /// Which shard holds which key range.
@@ -87,6 +90,14 @@ pub struct NodeServices {
 }
 
 impl NodeServices {
+    /// Fails in a drill, whose topics belong to production. The embedded log is a copy too.
+    pub fn require_appendable(&self) -> Result<(), ClassifiedError> {
+        if self.restores.is_drill() && self.kafka.is_some() {
+            return Err(ClassifiedError::refused("this node runs a drill, and writes nothing to Kafka"));
+        }
+        Ok(())
+    }
+
     /// Waits until this node knows every change that was completed before the call, at any node. Otherwise a request
     /// would be checked against outdated definitions, and could be answered as already in force.
     pub async fn catch_up_with_changes(&self, patience: Duration) -> Result<(), ClassifiedError> {

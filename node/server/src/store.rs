@@ -2,7 +2,9 @@
 //! and copies (`copy`). `segment_logs` has the checks of table logs.
 
 mod copy;
+pub mod previous;
 mod restorable;
+pub mod restores;
 mod segment_logs;
 mod verify;
 

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 
 use anyhow::ensure;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct ConfirmArguments {
     /// Do not ask on a terminal before something is lost.
     #[arg(long, short = 'y')]

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::log::OpenLog;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::memory;
@@ -19,10 +20,13 @@ use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_object_store::crashing::CrashingStore;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::open::open;
+use featuregrid_object_store::record::get_stored;
 use featuregrid_object_store::selftest;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_object_store::snapshot_cache::SnapshotCache;
+use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::definition::DefinitionSet;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
@@ -34,8 +38,11 @@ use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings, source_topics};
 use featuregrid_server::state::outage::LogOutage;
+use featuregrid_server::store::previous::PreviousStore;
+use featuregrid_server::store::restores::StoreUse;
 use featuregrid_server::tls::TlsContext;
 
+use super::confirm::ConfirmArguments;
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 
 /// Flags of a node. Unset ones come from the environment, the configuration file or the defaults.
@@ -126,6 +133,11 @@ impl<'c> PreparedNode<'c> {
             Err(error) => Err(error),
         };
 
+        let mut warnings = Vec::from_iter(check_previous_store(data_path, &store).await?);
+        if config.store_use == StoreUse::Drill {
+            warnings.push("this node runs a drill, and writes nothing to Kafka or to any sink".to_owned());
+        }
+
         let cluster_members = listen_for_peers(config, tls.as_ref(), faults.as_ref()).await?;
 
         let waits_for_kafka = outage_policy == OutagePolicy::Wait;
@@ -184,6 +196,8 @@ impl<'c> PreparedNode<'c> {
             outage_staleness: config.outage_staleness,
             data,
             objects: Some(objects),
+            store_use: config.store_use,
+            warnings,
             ranges: config.ranges,
             shards: config.shards,
             max_reads: config.max_reads,
@@ -206,9 +220,34 @@ impl<'c> PreparedNode<'c> {
         };
 
         let node = Node::start(settings).await?;
+        PreviousStore::record(data_path, &store.location, node.cluster);
         warn_if_ranges_differ(config, &node);
         Ok(node)
     }
+}
+
+/// Returns a warning if the data folder was used with the store of another cluster. If that has imports or erasures and
+/// a new cluster is about to begin, a person at a terminal is asked first.
+async fn check_previous_store(data: &Path, store: &StoreSettings) -> anyhow::Result<Option<String>> {
+    if !data.exists() {
+        return Ok(None);
+    }
+    let genesis = ObjectKey::Control(ControlIndex(0));
+    let entry: Option<ControlEntry> = match may_exist(store) {
+        true => match get_stored(&*open(store).await?, &genesis).await {
+            Ok(entry) => entry,
+            // The start reports a store that is damaged or does not answer.
+            Err(_) => return Ok(None),
+        },
+        false => None,
+    };
+    let cluster = entry.map(|entry| entry.nonce);
+    let Some(previous) = PreviousStore::find(data, store, cluster).await else { return Ok(None) };
+    tracing::warn!("{}", previous.warning);
+    if previous.loses_data && cluster.is_none() {
+        tokio::task::block_in_place(|| ConfirmArguments::default().ask())?;
+    }
+    Ok(Some(previous.warning))
 }
 
 /// The configured number of ranges applies only to a new cluster.
@@ -226,6 +265,8 @@ fn warn_if_ranges_differ(config: &NodeConfig, node: &Node) {
 
 /// The topic for rejected records, if the node uses Kafka and has one configured.
 fn dead_letter_topic(config: &NodeConfig, kafka: Option<&KafkaCluster>) -> Option<DeadLetterTopicName> {
+    // A drill uses the file, because the topic belongs to production.
+    let kafka = kafka.filter(|_| config.store_use == StoreUse::Production);
     let (kafka, name) = kafka.zip(config.dead_letters.as_ref())?;
     Some(DeadLetterTopicName { cluster: kafka.clone(), name: name.clone() })
 }
@@ -238,6 +279,7 @@ async fn listen_for_peers(
 ) -> anyhow::Result<Option<Arc<ClusterMembers>>> {
     let Some(grid) = &config.grid else { return Ok(None) };
     let mut keyring = grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
+    keyring = keyring.for_use(config.store_use);
     // A chaos run simulates network faults by dropping messages between nodes.
     if let Some(faults) = faults.cloned() {
         keyring = keyring.with_loss(faults);

@@ -79,6 +79,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
         "held_ranges": state.held_ranges, "input_problems": state.input_problems, "format_level": definitions::format_level(state),
+        "warnings": state.warnings,
         "partial_features": backfill::partial_as_json(&state.partial_features),
         "backfill": state.backfill.as_ref().map(backfill::status_json),
         "truncated_sources": state.truncated_sources, "imports": imports::as_json(&state.imports),
@@ -246,6 +247,9 @@ fn show_overview(state: &GetStatusResponse) {
     }
     for limit in state.lifetime_limits.iter().filter(|limit| !limit.warning.is_empty()) {
         say!("warning: {}", limit.warning);
+    }
+    for warning in &state.warnings {
+        say!("warning: {warning}");
     }
     for problem in &state.input_problems {
         say!("{problem}");

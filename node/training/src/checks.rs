@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::completeness::{CompletenessCheck, IncompleteRows};
 use crate::events::{EventInput, histories, replaced_tables};
+use crate::restores::rows_before_restores;
 use crate::served_imports::{ImportPass, OtherImportCause, ServedImports};
 use crate::spine::Spine;
 use crate::table_loads::{TableFindings, TableLoads};
@@ -60,6 +61,8 @@ pub struct HistoryFindings {
     served_partial: usize,
     /// The number of rows that were served while `apply` was loading a table whose new rows were still hidden.
     served_while_staged: usize,
+    /// The number of rows from between a backup and its restore, by the text of their warning.
+    before_restores: BTreeMap<String, usize>,
     /// The additional passes for rows whose imports were replaced. Always empty in a distributed run.
     #[serde(skip)]
     pub passes: Vec<ImportPass>,
@@ -78,6 +81,9 @@ impl HistoryFindings {
         for (cause, rows) in other.other_imports {
             *self.other_imports.entry(cause).or_default() += rows;
         }
+        for (text, rows) in other.before_restores {
+            *self.before_restores.entry(text).or_default() += rows;
+        }
         self.served_partial += other.served_partial;
         self.served_while_staged += other.served_while_staged;
         self.tables.add(other.tables);
@@ -89,6 +95,11 @@ impl HistoryFindings {
             format!("{rows} rows were served under other definitions (control index {index}), or by a source that was replaced since; their values may differ from the served ones")
         }));
         warnings.extend(self.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
+        warnings.extend(
+            self.before_restores
+                .iter()
+                .map(|(text, rows)| format!("{rows} rows {text}; their values may differ from the served ones")),
+        );
         if self.served_while_staged > 0 {
             warnings.push(format!(
                 "{} rows were served while `apply` was loading a table; here they may see its new rows, so their values may differ from the served ones",
@@ -137,6 +148,7 @@ impl HistoryChecks {
                     findings.served_while_staged = rows_served_while_staged(plan, spine, reader)?;
                 }
             }
+            findings.before_restores.extend(rows_before_restores(plan, spine, mode, reader)?);
             // Read the loads after the wait, during which a first load may have ended.
             let loads = TableLoads::read(plan, reader, &replaced)?;
             findings.tables.add(loads.find(plan, spine, mode));

@@ -32,6 +32,7 @@ mod parallel;
 pub mod progress;
 mod queries;
 pub mod report;
+mod restores;
 pub mod results;
 pub mod selection;
 pub mod served_imports;

@@ -24,9 +24,10 @@ use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::replay_marks::ReplayMarks;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
-use featuregrid_protocol::store_copy::CopyRecord;
+use featuregrid_protocol::store_copy::{CopyRecord, Restores};
 use featuregrid_protocol::table_log::{
     SegmentHead, SourcePosition, TableLedger, TableRecord, TableSegment, TopicLedger,
 };
@@ -150,6 +151,8 @@ fn records(body: &[u8]) {
     record::<Lease>(body);
     record::<NodeName>(body);
     record::<CopyRecord>(body);
+    record::<Restores>(body);
+    record::<ReplayMarks>(body);
     record::<ControlEntry>(body);
     record::<ControlDecision>(body);
     record::<PartitionStart>(body);

@@ -10,7 +10,7 @@
 use featuregrid_actors::history::{HistoryExtent, LostHistoryFile};
 use featuregrid_files::stored::DamagedObject;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_protocol::history::{HistoryFileName, HistoryLink};
+use featuregrid_protocol::history::{HistoryFileName, HistoryFileStart, HistoryLink};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::import::ReplayedEvents;
 use featuregrid_protocol::position::LogCursor;
@@ -58,6 +58,12 @@ impl PartitionExtent {
     #[must_use]
     pub fn bookmark(&self) -> Option<HistoryLink> {
         self.recorded.bookmark
+    }
+
+    /// Whether retention has deleted this file.
+    #[must_use]
+    pub fn has_trimmed(&self, file: HistoryFileStart) -> bool {
+        self.recorded.start.is_some_and(|start| file < start)
     }
 
     /// The offset and time bounds of replayed dead letters whose history files were deleted by retention

@@ -9,6 +9,8 @@ pub enum RetentionRule {
     /// The ownership engine deletes the object, because only the engine knows what snapshot manifests refer to
     /// (docs/internals/protocols.md, protocol C).
     ByOwnership,
+    /// Deleted by `dlq replay`, when neither the topic nor a dead letter has the offsets any more.
+    ByReplays,
     /// There is one object per cluster, range, partition, topic, sink or node name, so their number does not grow over
     /// time.
     FixedNumber,
@@ -48,6 +50,7 @@ impl RetentionRule {
             ObjectKey::SinkFile(..) => Self::Swept(SweepKind::SinkFiles),
             ObjectKey::SinkDeadLetters(..) => Self::Swept(SweepKind::SinkDeadLetters),
             ObjectKey::Part(..) | ObjectKey::Lease(_) => Self::ByOwnership,
+            ObjectKey::ReplayMarks(..) => Self::ByReplays,
             ObjectKey::Control(_)
             | ObjectKey::Decision(_)
             | ObjectKey::Schema(_)
@@ -68,6 +71,7 @@ impl RetentionRule {
             | ObjectKey::Usage
             | ObjectKey::ErasureProgress
             | ObjectKey::NodeErasure(_)
+            | ObjectKey::Restores
             | ObjectKey::CopyRecord => Self::FixedNumber,
         }
     }

@@ -32,6 +32,7 @@ fn defaults_equal_the_constants() {
         snapshot_interval: crate::node::SNAPSHOT_INTERVAL,
         garbage_age: featuregrid_protocol::limits::GARBAGE_AGE,
         one_after_the_other: false,
+        store_use: StoreUse::Production,
         store: None,
         bucket: S3Options::default(),
         prices: Some(PriceList::UsEast1),

@@ -32,6 +32,8 @@ use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RecordFingerprint};
+use featuregrid_protocol::row::Position;
+use featuregrid_protocol::store_copy::Restores;
 use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -71,6 +73,7 @@ pub struct HistorySettings {
 
 /// The inputs and the output of the history writer.
 pub struct HistoryContext {
+    pub restores: Restores,
     pub log: Arc<dyn EventLog>,
     pub plans: Arc<PlanRegistry>,
     /// The partitions, their start positions and whether they are halted.
@@ -522,7 +525,7 @@ impl WriterThread<'_> {
         partition: PartitionId,
         visibility: &VisibilityTracker,
     ) -> Result<Option<EncodedHistoryFile>, EventHistoryError> {
-        let HistoryContext { log, plans, .. } = &*self.context;
+        let HistoryContext { log, plans, restores, .. } = &*self.context;
         let from = chain.end();
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.history();
@@ -558,7 +561,9 @@ impl WriterThread<'_> {
             // All offsets below `until` have been sampled as visible.
             ScanItem::Record(record) => {
                 loaded = builder.load_schemas(record, &mut schemas);
-                loaded.is_ok() && builder.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
+                let at = Position { partition: plan.sources.root_partition(partition), offset: record.offset };
+                let applied = visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX);
+                loaded.is_ok() && builder.record(record, restores.visible_at(at, record.log_timestamp, applied))
             }
             ScanItem::SkipTo(before) => {
                 builder.advance_towards(before, plans.plan_at(partition, before));

@@ -17,6 +17,11 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Commits the snapshot offsets periodically; never returns.
 pub async fn commit_durable_offsets(node: &Node) {
+    // The consumer group belongs to production.
+    if node.restores.is_drill() {
+        return std::future::pending().await;
+    }
+
     let mut committed = OffsetVector::default();
     let mut committed_at = Instant::now();
     let mut backoff = RetryPolicy::OUTAGE.backoff();

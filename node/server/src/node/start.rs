@@ -19,7 +19,7 @@ use featuregrid_base::{clock, memory};
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::meter::MeteredStore;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_protocol::ids::NodeId;
+use featuregrid_protocol::ids::{NodeId, Offset};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
@@ -72,7 +72,7 @@ use crate::services::{NodeServices, bounds};
 use crate::sinks::{NodeSinks, SinkContext, TableWaits};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
-use crate::store::require_restorable;
+use crate::store::{require_restorable, restores};
 use crate::tables::NodeTables;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
@@ -90,7 +90,10 @@ impl Node {
     pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
-        let stored_control_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
+        let stored_cluster = require_restorable(&objects).await?;
+        let restores = restores::begin(&*objects, stored_cluster.as_ref(), settings.store_use).await;
+        let restores = restores.map_err(NodeStartError::Restore)?;
+        let stored_control_log = stored_cluster.map(|cluster| cluster.log);
         let is_existing_cluster = stored_control_log.is_some();
 
         // `settings.log` is a function that opens the log of a plan. The table loaders get the original, which opens
@@ -138,6 +141,11 @@ impl Node {
             // Training sets need to know which records the topics had before the cluster existed.
             history::record_backlog(&*objects, &plan, &opened.progress).await;
         }
+        let mut sampled_ends = opened.progress.last_log_end_sample().map(|sample| sample.ends).unwrap_or_default();
+        // A partition that cannot be read has no known end.
+        sampled_ends.0.retain(|_, end| *end != Offset::MAX);
+        let restores =
+            restores::record_ends(&*objects, restores, &sampled_ends).await.map_err(NodeStartError::Restore)?;
 
         let (dead_letter_file, dead_letters) = open_dead_letters(&settings, &started.plans, &objects)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
@@ -165,6 +173,7 @@ impl Node {
             segment_logs,
             has_history: settings.history.is_some(),
             history_flush: Arc::default(),
+            restores,
             router,
             assignment: context.assignment,
             visible: context.visible,
@@ -266,6 +275,8 @@ impl Node {
         let minimal_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
         let last_start_path = settings.data.definitions_hash();
         let mut node = Self {
+            warnings: settings.warnings,
+            cluster: started.cluster,
             table_history: minimal_history.transpose()?,
             history_writer: settings.history.map(|history| start_history(Some(history), &services)).transpose()?,
             snapshots: start_snapshots(settings.snapshot_interval, &services),
@@ -491,6 +502,7 @@ fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> 
         store: Arc::clone(&services.objects),
         visible_offsets: Box::new(move || visible.offsets()),
         is_minimal: settings.is_none(),
+        restores: services.restores.clone(),
         is_flush_due: Arc::clone(&services.history_flush),
         cluster_members: services.cluster_members.clone(),
     };

@@ -87,6 +87,7 @@ async fn push_in_stages(
     stage: &mut PushStage,
 ) -> Result<v1::PushResponse, Status> {
     node.clock.require_right()?;
+    node.require_appendable()?;
     let plan = node.router.plan();
     let source = find_source(&plan, caller, &request.source)?;
     CallerRights::new(caller, &plan, &[AccessRole::Read]).require_read(&request.views, &[], &request.service)?;

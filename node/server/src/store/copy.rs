@@ -19,9 +19,11 @@
 //!
 //! `target` checks and marks the receiving store, `transfer` moves objects, and `finished` shows the copy as it will be
 //! after the cleanup. `erasures` handles the objects that erasures rewrite, and `verified` finds what an earlier run
-//! has checked. `dated` copies history files and sink files day by day; all other objects are called *undated*.
+//! has checked. `divergence` finds out whether an earlier copy has another past. `dated` copies history files and sink
+//! files day by day; all other objects are called *undated*.
 
 mod dated;
+mod divergence;
 mod erasures;
 mod target;
 mod transfer;
@@ -118,7 +120,7 @@ pub async fn copy_store(
     drop(log);
 
     let listing_began = Instant::now();
-    let (mut target, present) = CopyTarget::open(open(to).await?, &*source, cluster).await?;
+    let (mut target, present) = CopyTarget::open(open(to).await?, &source, cluster, &plan).await?;
     // The files that an earlier run has checked, which the verification need not read again.
     let mut verified = verified::read(&*target.store, &present, listing_began.elapsed()).await?;
     let transfer = ObjectTransfer::new(source, Arc::clone(&target.store), &present, progress);
@@ -362,7 +364,14 @@ fn is_small_and_replaced(key: &ObjectKey) -> bool {
 /// The keys that must stay the same during a round; otherwise the round is repeated.
 fn stable_keys<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&'l ObjectKey> {
     let is_counted = |key: &&ObjectKey| {
-        matches!(key, ObjectKey::Control(_) | ObjectKey::Decision(_) | ObjectKey::Manifest(_) | ObjectKey::Bookmark(_))
+        matches!(
+            key,
+            ObjectKey::Control(_)
+                | ObjectKey::Decision(_)
+                | ObjectKey::Manifest(_)
+                | ObjectKey::Bookmark(_)
+                | ObjectKey::ReplayMarks(..)
+        )
     };
     listed.map(|listed| &listed.key).filter(is_counted).collect()
 }

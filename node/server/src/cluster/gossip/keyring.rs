@@ -11,6 +11,8 @@ use featuregrid_base::reload::ReloadedValue;
 use featuregrid_protocol::ids::Nonce;
 use thiserror::Error;
 
+use crate::store::restores::StoreUse;
+
 /// The size of the encryption nonce. Nonces are random, so that no two messages share one even after a restart.
 const NONCE_BYTES: usize = 24;
 /// Encryption overhead per message: nonce and tag.
@@ -25,6 +27,7 @@ struct ClusterKeyError(usize);
 pub struct ClusterKeyring {
     keys: ReloadedValue<Vec<XChaCha20Poly1305>>,
     loss: Option<Arc<dyn MessageLoss>>,
+    store_use: StoreUse,
 }
 
 /// Decides which messages between nodes are lost in a chaos run. All of them pass through the keyring.
@@ -37,7 +40,11 @@ impl ClusterKeyring {
     /// Parses base64 keys, separated by commas or line breaks. With `file:PATH`, reads them from that file and reloads
     /// them when it changes.
     pub fn load(setting: &str) -> anyhow::Result<Self> {
-        Ok(Self { keys: ReloadedValue::secret(setting, Self::parse_keys)?, loss: None })
+        Ok(Self {
+            keys: ReloadedValue::secret(setting, Self::parse_keys)?,
+            loss: None,
+            store_use: StoreUse::Production,
+        })
     }
 
     fn parse_keys(text: &str) -> anyhow::Result<Vec<XChaCha20Poly1305>> {
@@ -58,12 +65,25 @@ impl ClusterKeyring {
     /// No encryption or authentication: any sender that reaches the port is trusted.
     #[must_use]
     pub fn insecure() -> Self {
-        Self { keys: ReloadedValue::fixed(Vec::new()), loss: None }
+        Self { keys: ReloadedValue::fixed(Vec::new()), loss: None, store_use: StoreUse::Production }
     }
 
     #[must_use]
     pub fn with_loss(self, loss: Arc<dyn MessageLoss>) -> Self {
         Self { loss: Some(loss), ..self }
+    }
+
+    #[must_use]
+    pub fn for_use(self, store_use: StoreUse) -> Self {
+        Self { store_use, ..self }
+    }
+
+    /// A drill has the id of its production cluster, and may have its keys and seeds too. It must not join that.
+    fn associated_data(&self, cluster: Nonce) -> [u8; 8] {
+        match self.store_use {
+            StoreUse::Production => cluster.0.to_le_bytes(),
+            StoreUse::Drill => (!cluster.0).to_le_bytes(),
+        }
     }
 
     /// Encrypts a message and binds it to `cluster`, the cluster's random id, which is unrelated to the encryption
@@ -75,7 +95,7 @@ impl ClusterKeyring {
             return Vec::new();
         }
 
-        let associated_data = cluster.0.to_le_bytes();
+        let associated_data = self.associated_data(cluster);
         let keys = self.keys.get();
         // Without keys, the message is sent in clear text after the cluster's id.
         let Some(key) = keys.first() else { return [&associated_data, message].concat() };
@@ -97,7 +117,7 @@ impl ClusterKeyring {
             return None;
         }
 
-        let associated_data = cluster.0.to_le_bytes();
+        let associated_data = self.associated_data(cluster);
         let keys = self.keys.get();
         if keys.is_empty() {
             return sealed.strip_prefix(&associated_data).map(<[u8]>::to_vec);

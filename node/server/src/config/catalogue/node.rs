@@ -190,6 +190,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "node.drill",
+        kind: SettingKind::Switch,
+        default: Some("false"),
+        meaning: "Try a backup beside production. The store must be a fresh copy. The node reads the topics, but writes \
+            nothing to Kafka or to any sink, and talks only to other nodes of a drill.",
+        range: "true or false",
+        flag: Some(SettingFlag {
+            name: "--drill",
+            value_name: "DRILL",
+            group: FlagGroup::Serve,
+            help: "Run on a copy of the store, and write nothing to Kafka or to any sink",
+        }),
+    },
+    SettingSpec {
         name: "node.name",
         kind: SettingKind::Text,
         default: None,

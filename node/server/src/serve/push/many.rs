@@ -63,6 +63,7 @@ async fn push_in_stages(
 ) -> Result<v1::PushManyResponse, Status> {
     // Refuse the call if this node's clock is known to be wrong.
     node.clock.require_right()?;
+    node.require_appendable()?;
     // Lateness is inferred from the positions of this node, so its initial replay must have finished.
     if tokio::time::timeout_at(deadline.into(), node.rebuilt()).await.is_err() {
         return Err(read_failure_status(ReadError::Rebuilding));

@@ -63,6 +63,7 @@ impl CallerRights<'_> {
 
         let hidden = self.hidden_names();
         status.input_problems.retain(|problem| !hidden.occur_in(problem));
+        status.warnings.retain(|warning| !hidden.occur_in(warning));
         status.schema_conflicts.clear();
         for obstacle in &mut status.obstacles {
             // The free text may name hidden objects, so it is replaced by the general category.

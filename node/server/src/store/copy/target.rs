@@ -5,17 +5,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
-use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::{ListedObject, ObjectKey};
 use featuregrid_archive::catalog::folders::{DATED, list_undated};
 use featuregrid_object_store::bulk::list_page;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{get, list};
+use featuregrid_object_store::read::get;
 use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::store_copy::CopyRecord;
 
+use super::divergence::find_divergence;
 use super::transfer::put;
+use crate::store::restores::new_lease;
 
 const ADVICE: &str = "nothing was copied; check the order of FROM and TO, or choose an empty prefix or folder";
 
@@ -29,8 +32,9 @@ impl CopyTarget {
     /// objects: all except history files and sink files, which are under the `DATED` prefixes.
     pub(super) async fn open(
         store: Arc<dyn ObjectStore>,
-        source: &dyn ObjectStore,
+        source: &Arc<dyn ObjectStore>,
         cluster: Nonce,
+        plan: &Plan,
     ) -> anyhow::Result<(Self, Vec<ListedObject>)> {
         let place = store.location();
         let mut present = list_undated(&*store).await?;
@@ -56,10 +60,16 @@ impl CopyTarget {
         // The source must have the copy's last control log entry. Otherwise the source is older, or has diverged.
         if let Some(last) = present.iter().map(|listed| &listed.key).rfind(|key| matches!(key, ObjectKey::Control(_))) {
             let copied = get(&*target.store, last, None).await?.map(|object| object.bytes);
-            let original = get(source, last, None).await?.map(|object| object.bytes);
+            let original = get(&**source, last, None).await?.map(|object| object.bytes);
             ensure!(
                 copied == original,
                 "{place} has {last}, which {} lacks or has otherwise; {ADVICE}",
+                source.location()
+            );
+        }
+        if let Some(key) = find_divergence(source, &target.store, &present, plan).await? {
+            bail!(
+                "{place} has {key}, which {} lacks or has otherwise, as after a restore from an older copy or the loss of that file; {ADVICE}",
                 source.location()
             );
         }
@@ -82,9 +92,7 @@ impl CopyTarget {
 
     /// Fails if a node has run on this store. Every start creates a lease, which the copy record would not list.
     async fn require_unused(&self) -> anyhow::Result<()> {
-        let leases = list(&*self.store, ObjectPrefix::Leases).await?;
-        let is_new = |key: &&ObjectKey| key.holder().is_some_and(|holder| !self.record.leases.contains(&holder));
-        match leases.iter().map(|listed| &listed.key).find(is_new) {
+        match new_lease(&*self.store, &self.record).await? {
             Some(key) => bail!("a node runs or has run on {}, as {key} shows; {ADVICE}", self.store.location()),
             None => Ok(()),
         }

@@ -71,6 +71,17 @@ impl ImportProposal {
         Some(start..newest + Span::TICK).filter(|gap| !gap.is_empty())
     }
 
+    /// Whether the interval of `past` in which this import begins has another gap than the files. With `allows_gap`, the
+    /// comparison with the topic may have widened that gap.
+    #[must_use]
+    pub fn changes_gap(&self, past: &ImportedPast, allows_gap: bool) -> bool {
+        match (past.interval_at(self.from).and_then(|interval| interval.gap.clone()), self.known_gap()) {
+            (Some(_), None) if allows_gap => false,
+            (Some(stored), Some(known)) if allows_gap => known.start < stored.start || stored.end < known.end,
+            (stored, known) => stored != known,
+        }
+    }
+
     /// Whether `past` already contains this import, so that applying it would change nothing.
     #[must_use]
     pub fn is_part_of(&self, past: &ImportedPast) -> bool {

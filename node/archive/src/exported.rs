@@ -1,106 +1,132 @@
 //! Finds the gaps of an event history whose files are given to `import`, such as the history of a replaced source.
 //!
 //! The rows of such files do not show that events are missing, but their footers do. A *link* is the boundary between
-//! two files of a partition, with the next offset and the greatest event time so far (`max`). Only the cluster knows
-//! where a history should end, so the command passes the last links on.
+//! two files of a partition, with the next offset and the greatest event time so far (`max`). Only the store that the
+//! files were written to, their *origin*, knows where the history should end and what its source has never read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use featuregrid_actors::backfill::LackingEvents;
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_files::input::list_files;
-use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryFileName, HistoryStarts};
+use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryLink, HistoryStarts};
 use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::wire::v1::HistoryEnd;
 
+use crate::HistoryReader;
 use crate::checksums::check_footer;
 use crate::history_file::TAIL_BYTES;
 
 /// The footers of one partition by their first offsets.
 type Chain = BTreeMap<Offset, HistoryFileMetadata>;
 
-/// The history files among the files of an import, by the stored name of their source and their partition.
+/// What a store knows about the history of one of its sources.
+#[derive(Debug)]
+pub struct HistoryOrigin {
+    source: SourcePlan,
+    complete_until: Timestamp,
+    /// The offset that the files of each partition reach at least.
+    ends: BTreeMap<u32, Offset>,
+}
+
+impl HistoryOrigin {
+    /// `None` if the store does not tell. Must be read before the files are listed, which may still grow.
+    pub fn read(store: &HistoryReader, stored_name: &str) -> anyhow::Result<Option<Self>> {
+        let plan = store.served_plan()?;
+        let source = plan.and_then(|plan| plan.source(plan.sources.id_of_stored(stored_name)?));
+        let mut coverage: HistoryCoverage = store.record(ObjectKey::HistoryCoverage)?.unwrap_or_default();
+        let (Some(source), Some(covered)) = (source, coverage.sources.remove(stored_name)) else { return Ok(None) };
+
+        // A partition without a start has never had a file. Earlier releases have recorded no starts.
+        let starts: Option<HistoryStarts> = store.record(ObjectKey::HistoryStarts)?;
+        let mut ends = covered.ends;
+        ends.retain(|partition, end| {
+            starts.as_ref().map_or(*end > 0, |starts| starts.get(stored_name, *partition).is_some())
+        });
+        Ok(covered.complete_until.map(|complete_until| Self { source: source.clone(), complete_until, ends }))
+    }
+}
+
+/// The history files among the files of an import, by partition.
 #[derive(Debug, Default)]
-pub struct ExportedHistory(BTreeMap<(String, u32), Chain>);
+pub struct ExportedHistory(BTreeMap<u32, Chain>);
 
 impl ExportedHistory {
+    /// # Errors
+    /// Two files have the same records, which would count twice.
     pub fn read(paths: &[PathBuf]) -> anyhow::Result<Self> {
-        let mut history = Self::default();
+        let mut files = BTreeSet::new();
         for path in paths {
-            for file in list_files(path)? {
-                if let Some(name) = name_of(&file.path)
-                    && let Some(footer) = footer_of(&file.path)?
-                {
-                    history.0.entry((name.source, name.partition)).or_default().insert(name.from, footer);
-                }
-            }
+            files.extend(list_files(path)?.into_iter().map(|file| file.path));
+        }
+
+        let mut history = Self::default();
+        for path in files {
+            let Some(partition) = partition_of(&path) else { continue };
+            let Some(footer) = footer_of(&path)? else { continue };
+            let chain = history.0.entry(partition).or_default();
+            let earlier = chain.range(..footer.to.next).next_back();
+            ensure!(
+                earlier.is_none_or(|(_, earlier)| earlier.to.next <= footer.from.next),
+                "{} has offsets of partition {partition} that another file of an event history has too, so its events would count twice; import one history at a time, the later ones with --append",
+                path.display()
+            );
+            chain.insert(footer.from.next, footer);
         }
         Ok(history)
     }
 
-    /// The gaps up to the last file of each partition. An event is at most `lateness` older than its predecessors.
     #[must_use]
-    pub fn gaps(&self, plan: &Plan, lateness: Span) -> Vec<LackingEvents> {
-        let mut gaps = Vec::new();
-        for ((name, partition), chain) in &self.0 {
-            gaps.extend(unarchived(chain, lateness));
-            if let Some(source) = ended_source(plan, name) {
-                gaps.extend(unread(source, *partition, chain, lateness));
-            }
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// An event is at most `lateness` older than its predecessors.
+    #[must_use]
+    pub fn gaps(&self, origin: &HistoryOrigin, lateness: Span) -> Vec<LackingEvents> {
+        let mut gaps = self.inner_gaps([&origin.source], lateness);
+        gaps.push(all_from(origin.complete_until));
+        let is_short = |partition, end| self.last_link(partition).is_none_or(|link| link.next < end);
+        let short = origin.ends.iter().filter(|(partition, end)| is_short(**partition, **end));
+        gaps.extend(short.map(|(partition, _)| self.after_last_file(*partition, lateness)));
+        gaps
+    }
+
+    /// The gaps of files without an origin. Each of the topic's `partitions` may have had later files, and any of the
+    /// `candidates` may have written them.
+    #[must_use]
+    pub fn gaps_of_copy(&self, partitions: u32, candidates: &[&SourcePlan], lateness: Span) -> Vec<LackingEvents> {
+        let mut gaps = self.inner_gaps(candidates.iter().copied(), lateness);
+        let count = self.0.keys().next_back().map_or(0, |last| partitions.max(last + 1));
+        gaps.extend((0..count).map(|partition| self.after_last_file(partition, lateness)));
+        gaps
+    }
+
+    /// The gaps up to the last file of each partition.
+    fn inner_gaps<'s>(&self, sources: impl IntoIterator<Item = &'s SourcePlan>, lateness: Span) -> Vec<LackingEvents> {
+        let mut gaps = Vec::from_iter(self.0.values().flat_map(|chain| unarchived(chain, lateness)));
+        for source in sources {
+            gaps.extend(self.0.iter().flat_map(|(partition, chain)| unread(source, *partition, chain, lateness)));
         }
         gaps
     }
 
-    #[must_use]
-    pub fn ends(&self) -> Vec<HistoryEnd> {
-        let end_of = |((source, partition), chain): (&(String, u32), &Chain)| {
-            let link = chain.values().next_back()?.to;
-            Some(HistoryEnd {
-                source: source.clone(),
-                partition: *partition,
-                next_offset: link.next,
-                newest_micros: link.max.0,
-            })
-        };
-        self.0.iter().filter_map(end_of).collect()
+    fn last_link(&self, partition: u32) -> Option<HistoryLink> {
+        Some(self.0.get(&partition)?.values().next_back()?.to)
+    }
+
+    fn after_last_file(&self, partition: u32, lateness: Span) -> LackingEvents {
+        all_from(self.last_link(partition).map_or(Timestamp::MIN, |link| earliest_after(link.max, lateness)))
     }
 }
 
-/// The gaps after the given `ends` of files: in later files that were not given, and after the history as a whole.
-#[must_use]
-pub fn gaps_after(
-    ends: &[HistoryEnd],
-    plan: &Plan,
-    coverage: &HistoryCoverage,
-    starts: &HistoryStarts,
-    lateness: Span,
-) -> Vec<LackingEvents> {
-    let from = |oldest| LackingEvents { oldest, newest: Timestamp::MAX };
-    let mut gaps = Vec::new();
-    let mut complete_until = None;
-    let is_given = |name: &str| ends.iter().any(|end| end.source == name) && ended_source(plan, name).is_some();
-    for (name, covered) in coverage.sources.iter().filter(|(name, _)| is_given(name)) {
-        complete_until = complete_until.max(covered.complete_until);
-        // A partition without a start has never had a file.
-        for (partition, next) in covered.ends.iter().filter(|(partition, _)| starts.get(name, **partition).is_some()) {
-            match ends.iter().find(|end| (&end.source, &end.partition) == (name, partition)) {
-                Some(end) if end.next_offset >= *next => {}
-                Some(end) => gaps.push(from(earliest_after(Timestamp(end.newest_micros), lateness))),
-                None => gaps.push(from(Timestamp::MIN)),
-            }
-        }
-    }
-    gaps.extend(complete_until.map(from));
-    gaps
-}
-
-/// The source that has written the history `name`. The files of a running source are those of another cluster.
-fn ended_source<'p>(plan: &'p Plan, name: &str) -> Option<&'p SourcePlan> {
-    plan.source(plan.sources.id_of_stored(name)?).filter(|source| source.has_ended())
+fn all_from(oldest: Timestamp) -> LackingEvents {
+    LackingEvents { oldest, newest: Timestamp::MAX }
 }
 
 /// The earliest time of an event that follows a link with this `max`.
@@ -108,11 +134,10 @@ fn earliest_after(max: Timestamp, lateness: Span) -> Timestamp {
     if max == Timestamp::MIN { max } else { max - lateness }
 }
 
-/// The name of a history file, which consists of the last three parts of its path.
-fn name_of(path: &Path) -> Option<HistoryFileName> {
-    let path = path.canonicalize().ok()?;
-    let parts: Vec<&str> = path.iter().map(|part| part.to_str().unwrap_or_default()).collect();
-    HistoryFileName::parse(&parts.last_chunk::<3>()?.join("/"))
+/// The partition of a file that is named like one of a history, in whatever folder it lies.
+fn partition_of(path: &Path) -> Option<u32> {
+    let (partition, from) = path.file_name()?.to_str()?.strip_suffix(".parquet")?.split_once('-')?;
+    from.parse::<Offset>().ok().and(partition.parse().ok())
 }
 
 /// `None` if another tool has written the file.
@@ -163,7 +188,6 @@ fn unread(source: &SourcePlan, partition: u32, chain: &Chain, lateness: Span) ->
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::history::HistoryLink;
     use featuregrid_protocol::ids::ControlIndex;
 
     use super::*;

@@ -161,7 +161,7 @@ impl HistoryReader {
         Ok(self.activations()?.map(|history| &*history.latest().plan))
     }
 
-    fn record<T: StoredRecord>(&self, key: ObjectKey) -> Result<Option<T>, PastError> {
+    pub(crate) fn record<T: StoredRecord>(&self, key: ObjectKey) -> Result<Option<T>, PastError> {
         Ok(self.runtime.block_on(record(&*self.store, key))??)
     }
 }

@@ -99,7 +99,7 @@ impl ChangeArguments {
     }
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct WaitArguments {
     /// How long to wait until the change answers [default: as long as its backfill runs].
     #[arg(long, value_parser = super::duration)]

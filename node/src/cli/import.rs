@@ -6,16 +6,17 @@
 //! An import is "in force" if the cluster already serves it, as when the command is repeated. Rows whose keys were
 //! removed with `featuregrid erase` are left out.
 
+mod history;
+
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::backfill::LackingEvents;
-use featuregrid_archive::exported::ExportedHistory;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
-use featuregrid_base::{clock, say};
+use featuregrid_base::{clock, remark, say};
 use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport, find_source};
 use featuregrid_files::input::{ArrivalTimes, TableNotation};
 use featuregrid_protocol::codec;
@@ -26,13 +27,16 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
-    GetStatusRequest, HistoryEnd, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
+    GetStatusRequest, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
 };
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
 use featuregrid_server::machine::memory_budget;
+use featuregrid_server::serve::BACKFILL_IS_RUNNING;
 use serde_json::{Value, json};
+use tonic::Code;
 
+use self::history::HistoryCheck;
 use super::backfill::{WaitArguments, changes_json, show_changes};
 use super::bucket_files::BucketFiles;
 use super::confirm::ConfirmArguments;
@@ -42,6 +46,7 @@ use super::progress::ProgressLine;
 
 /// A script may import directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(20);
+const BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `featuregrid import`
 #[derive(Debug, clap::Args)]
@@ -116,7 +121,8 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     let check_request = dry_run_request(&arguments, &files)?;
     let PreparedFiles { prepared, allowed_lateness, .. } = files;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let checked = client.import(check_request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
+    let mut waiting = arguments.waiting;
+    let checked = call_after_backfills(&mut client, &check_request, &mut waiting.wait).await?;
 
     // `last_erasure` identifies the cluster's latest erasure, and is 0 if there was none.
     let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..check_request };
@@ -145,19 +151,45 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     report["erased"] = erased.into();
     print_warnings(about_erased(erased).as_slice());
 
-    let begun = client.import(request).await.map_err(ClassifiedError::from)?.into_inner();
+    let begun = call_after_backfills(&mut client, &request, &mut waiting.wait).await?;
     if begun.is_in_force && *output == OutputFormat::Table {
         say!("this import is in force already");
         return Ok(ExitCode::SUCCESS);
     }
     let mut change = begun.change.unwrap_or_default();
     change.warnings.extend(about_erased(erased));
-    arguments.waiting.finish(&mut client, &arguments.address, change, *output, report).await
+    waiting.finish(&mut client, &arguments.address, change, *output, report).await
+}
+
+/// Calls `Import`, and repeats the call while another backfill is running. That time is taken from `wait`.
+async fn call_after_backfills(
+    client: &mut AdminClient<NodeChannel>,
+    request: &ImportRequest,
+    wait: &mut Option<Duration>,
+) -> Result<ImportResponse, ClassifiedError> {
+    let mut has_waited = false;
+    loop {
+        let began = Instant::now();
+        let status = match client.import(request.clone()).await {
+            Ok(reply) => return Ok(reply.into_inner()),
+            Err(status) => status,
+        };
+        // `Aborted` means that another change came first.
+        let is_busy = status.code() == Code::Aborted || status.message().starts_with(BACKFILL_IS_RUNNING);
+        let Some(left) = wait.as_mut().filter(|left| is_busy && !left.is_zero()) else { return Err(status.into()) };
+        if !has_waited {
+            remark!("waiting for another backfill; `featuregrid status` shows its progress");
+            has_waited = true;
+        }
+        tokio::time::sleep(BUSY_RETRY_INTERVAL.min(*left)).await;
+        *left = left.saturating_sub(began.elapsed());
+    }
 }
 
 /// The request with which the cluster checks the import before any file is uploaded.
 fn dry_run_request(arguments: &ImportArguments, files: &PreparedFiles) -> anyhow::Result<ImportRequest> {
-    let PreparedFiles { ref prepared, from, lacking, ref history_ends, .. } = *files;
+    let PreparedFiles { ref prepared, from, ref history_gaps, .. } = *files;
+    let lacking = LackingEvents::within(from..prepared.index.until, history_gaps.iter().flatten().copied());
     Ok(ImportRequest {
         source: arguments.source.clone(),
         index: codec::encode(&prepared.index)?,
@@ -176,7 +208,7 @@ fn dry_run_request(arguments: &ImportArguments, files: &PreparedFiles) -> anyhow
             .filter(|oldest| *oldest > Timestamp::MIN)
             .map(|time| time.0),
         newest_lacking_micros: lacking.map(|gap| gap.newest.0),
-        history_ends: history_ends.clone(),
+        is_history: history_gaps.is_some(),
     })
 }
 
@@ -184,9 +216,8 @@ struct PreparedFiles {
     prepared: PreparedImport,
     /// The start of the time interval that the files cover, or `Timestamp::MIN` if it is unbounded.
     from: Timestamp,
-    /// If the files are an event history, what it lacks and where it ends.
-    lacking: Option<LackingEvents>,
-    history_ends: Vec<HistoryEnd>,
+    /// What the files lack, if they are an event history.
+    history_gaps: Option<Vec<LackingEvents>>,
     allowed_lateness: Span,
 }
 
@@ -210,7 +241,9 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let allowed_lateness = declared.allowed_lateness;
 
     // Take earlier imports from the status, because the plan lacks them if the caller has limited rights.
-    let mut earlier = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner().imports;
+    let status = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner();
+    let partitions = status.partitions.iter().filter(|partition| partition.source == arguments.source).count() as u32;
+    let mut earlier = status.imports;
     earlier.retain(|interval| interval.source == arguments.source);
     let from = start_of_interval(arguments, level, &earlier, until).map_err(ClassifiedError::refused)?;
 
@@ -223,15 +256,15 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         notation: TableNotation { arrivals, ..arguments.format.notation() },
     };
     let read = |downloads: &BucketFiles| {
+        let history = HistoryCheck::open(&arguments.files);
         let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES"));
         let paths = paths.collect::<Result<Vec<_>, _>>()?;
-        let history = ExportedHistory::read(&paths)?;
-        let lacking = LackingEvents::within(from..until, history.gaps(&plan, allowed_lateness));
+        let history_gaps = history.gaps(&paths, &plan, source, partitions)?;
         let mut line = ProgressLine::default();
         let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
         let mut prepared = PreparedImport::read(&Arc::new(plan), source, paths, &options, progress)?;
         downloads.restore_urls(&mut prepared.warnings);
-        Ok(PreparedFiles { prepared, from, lacking, history_ends: history.ends(), allowed_lateness })
+        Ok(PreparedFiles { prepared, from, history_gaps, allowed_lateness })
     };
     tokio::task::block_in_place(|| BucketFiles::with(read))
 }

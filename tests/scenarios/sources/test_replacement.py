@@ -4,6 +4,7 @@ import collections
 import json
 import random
 import re
+import shutil
 import time
 
 import pytest
@@ -252,6 +253,41 @@ def test_gap_of_an_imported_history_is_flagged_until_other_files_close_it(server
     interval = ["--from", iso(time.time() - 3600), "--until", limit]
     node.command("import", "clicks", export, *interval, "--complete", *WAIT)
     assert not is_partial(node, "clicked")
+
+
+@pytest.mark.parametrize("missing", ["first file", "middle file", "last file", "partition"])
+def test_history_of_another_cluster_and_its_copies_are_checked(servers, kafka, missing):
+    shop = TwoTopics(servers, kafka, "sources: { clicks: { max_skew: 1s } }")
+    old = shop.node(*HISTORY)
+    for count in (1, 2, 3):
+        send(shop.clicks)
+        await_count(old, "clicked", count)
+        archive(old)
+    shop.clicks.delete_records(1)
+    send(shop.clicks)
+    limit = time_after_skew()
+    archive(old)
+    old.stop()
+    node = servers.node(*shop.flags(f"file://{servers.path('new')}"), *HISTORY).ready()
+    history = shop.folder / "history/source=clicks"
+
+    def is_flagged_after(folder):
+        node.command("import", "clicks", folder, "--until", limit, "--complete", "--allow-gap", *WAIT)
+        return all(is_partial(node, "clicked", user=user) for user in USERS[:4])
+
+    assert not is_flagged_after(history) and read(node, "clicked") == 4
+    copy = shutil.copytree(history, servers.path("copy"))
+    assert "count twice" in refusal(node, "import", "clicks", history, copy, "--until", limit)
+    assert is_flagged_after(copy), "the same rows do not show that the quiet partitions are complete"
+    node.command("import", "clicks", history, "--until", limit, "--complete", *WAIT)
+    assert not is_partial(node, "clicked")
+
+    for folder in (history, copy):
+        files = sorted(folder.glob("**/00001-*.parquet"))
+        lost = {"first file": files[:1], "middle file": files[1:2], "last file": files[-2:], "partition": files}
+        for file in lost[missing]:
+            file.unlink()
+        assert is_flagged_after(folder)
 
 
 def test_other_topic_has_a_gap_that_later_replacements_keep(servers, kafka):

@@ -12,11 +12,9 @@ use std::time::Duration;
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::backfill::{ImportProposal, LackingEvents};
 use featuregrid_actors::ports::ObjectKey;
-use featuregrid_archive::exported::gaps_after;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_files::import::{find_source, put_file, stored_rows};
-use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::definition::is_backfill_within;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -34,6 +32,9 @@ use crate::cluster::ownership::ActivationDeadline;
 use crate::node::Node;
 use crate::planning::{ChangePlanner, PlannedImport};
 use crate::services::DEFAULT_ACTIVATION;
+
+/// The beginning of the refusal that the command `import` waits out.
+pub const BACKFILL_IS_RUNNING: &str = "a backfill is running";
 
 pub(super) async fn import(
     node: &Node,
@@ -73,8 +74,7 @@ async fn check_or_begin(
 ) -> Result<v1::ImportResponse, ClassifiedError> {
     let source = find_source(&served, node.plans.format_level(), &request.source)?;
     let index: ImportIndex = codec::decode(&request.index).map_err(ClassifiedError::invalid)?;
-    let gaps = known_gaps(node, &served, &served.sources[source], &request).await?;
-    let proposal = proposal(node, &request, &index, gaps)?;
+    let proposal = proposal(node, &request, &index)?;
     let id = proposal.id;
     let last_erasure = served.erasures.last_index().0;
     if !request.dry_run && request.last_erasure < last_erasure {
@@ -146,7 +146,9 @@ fn is_repetition(request: &v1::ImportRequest, proposal: &ImportProposal, past: &
     // A plain import still has an effect if there are other intervals for it to drop.
     let is_plain = !request.append && proposal.replaces_all();
     let drops_others = is_plain && past.intervals().len() != 1;
-    proposal.is_part_of(past) && !drops_others
+    // The same rows may be known to lack more or less than before, if they come from another copy of a history.
+    let changes_gap = request.is_history && proposal.changes_gap(past, request.allow_gap);
+    proposal.is_part_of(past) && !drops_others && !changes_gap
 }
 
 /// Lists the stored files of an import, each by the number of its first row. Unless this is a dry run, all files must
@@ -174,40 +176,20 @@ async fn check_files_and_store_index(
 fn backfill_is_running(node: &Node, rights: &CallerRights<'_>, served: &Plan) -> ClassifiedError {
     let may_cancel =
         rights.scope().is_none_or(|scope| is_backfill_within(served, &node.plans.text(served.index), scope));
-    let otherwise = if may_cancel { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
-    ClassifiedError::refused(format!("a backfill is running; wait for it (`featuregrid status`), {otherwise}"))
+    let otherwise = if may_cancel { ", or end it with `featuregrid apply --cancel`" } else { "" };
+    ClassifiedError::refused(format!(
+        "{BACKFILL_IS_RUNNING}; see its progress in `featuregrid status`, and wait for it with a long enough --wait{otherwise}"
+    ))
 }
 
-/// What the files lack if they are an event history: the gaps that the client has found, and those after its files.
-async fn known_gaps(
-    node: &Node,
-    served: &Plan,
-    source: &SourcePlan,
-    request: &v1::ImportRequest,
-) -> Result<Vec<LackingEvents>, ClassifiedError> {
-    let oldest = request.oldest_lacking_micros.map_or(Timestamp::MIN, Timestamp);
-    let mut gaps =
-        Vec::from_iter(request.newest_lacking_micros.map(|newest| LackingEvents { oldest, newest: Timestamp(newest) }));
-    if !request.history_ends.is_empty() {
-        let coverage = get_stored(&*node.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
-        let starts = get_stored(&*node.objects, &ObjectKey::HistoryStarts).await?.unwrap_or_default();
-        gaps.extend(gaps_after(&request.history_ends, served, &coverage, &starts, source.allowed_lateness));
-    }
-    Ok(gaps)
-}
-
-fn proposal(
-    node: &Node,
-    request: &v1::ImportRequest,
-    index: &ImportIndex,
-    gaps: Vec<LackingEvents>,
-) -> Result<ImportProposal, ClassifiedError> {
+fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, ClassifiedError> {
     if request.append || request.from_micros.is_some() {
         node.plans.format_level().require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;
     }
 
     // A missing time means the beginning of time.
     let time = |micros: Option<i64>| micros.map_or(Timestamp::MIN, Timestamp);
+    let gap = |newest| LackingEvents { oldest: time(request.oldest_lacking_micros), newest: Timestamp(newest) };
     let proposal = ImportProposal {
         id: ImportId::of(&request.index),
         from: time(request.from_micros),
@@ -217,7 +199,7 @@ fn proposal(
         newest: index.newest(),
         oldest_in_files: time(request.oldest_row_micros),
         newest_in_files: Timestamp(request.newest_row_micros),
-        lacking: LackingEvents::within(time(request.from_micros)..index.until, gaps),
+        lacking: LackingEvents::within(time(request.from_micros)..index.until, request.newest_lacking_micros.map(gap)),
         // Complete means that the source had no earlier events. The API assumes so if the oldest time is not stated.
         is_complete: request.complete || request.oldest_micros.is_none(),
     };

@@ -1,0 +1,71 @@
+//! Checks the files of an import that are an event history, against the store in which they lie.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use featuregrid_actors::backfill::LackingEvents;
+use featuregrid_archive::HistoryReader;
+use featuregrid_archive::exported::{ExportedHistory, HistoryOrigin};
+use featuregrid_object_store::settings::strip_s3_scheme;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+
+use crate::cli::output::print_warnings;
+use crate::cli::store::settings_from_url;
+
+const FOLDER: &str = "/history/source=";
+const COPY_WARNING: &str = "the files are an event history outside a store that can be read, so each partition counts as complete only up to its last event, and a gap from `sources resume` in another cluster is not detected; if possible, import the folder history/source=NAME in its store";
+
+/// `None` unless the arguments name the history of one source in one store.
+pub(super) struct HistoryCheck(Option<HistoryOrigin>);
+
+impl HistoryCheck {
+    /// Blocks. Must precede the download of the files.
+    pub(super) fn open(arguments: &[String]) -> Self {
+        let folders = BTreeSet::from_iter(arguments.iter().filter_map(|argument| folder_of(argument)));
+        let [(url, name)] = &Vec::from_iter(folders)[..] else { return Self(None) };
+        // The reader has a runtime of its own, which must not begin or end on a thread of another one.
+        let read = || HistoryOrigin::read(&HistoryReader::open(&settings_from_url(url, "FILES")?)?, name);
+        let origin = std::thread::scope(|scope| scope.spawn(read).join());
+        // The user may be allowed to read only the history. The warning of `gaps` covers that.
+        Self(origin.ok().and_then(Result::ok).flatten())
+    }
+
+    /// `None` if the files are no event history. `partitions` is their number in the topic of `source`.
+    pub(super) fn gaps(
+        &self,
+        paths: &[PathBuf],
+        plan: &Plan,
+        source: SourceId,
+        partitions: u32,
+    ) -> anyhow::Result<Option<Vec<LackingEvents>>> {
+        let history = ExportedHistory::read(paths)?;
+        if history.is_empty() {
+            return Ok(None);
+        }
+        let source = &plan.sources[source];
+        if let Some(origin) = &self.0 {
+            return Ok(Some(history.gaps(origin, source.allowed_lateness)));
+        }
+
+        print_warnings(&[COPY_WARNING.to_owned()]);
+        let earlier =
+            Vec::from_iter(plan.sources.iter().filter(|other| other.name == source.name && other.has_ended()));
+        Ok(Some(history.gaps_of_copy(partitions, &earlier, source.allowed_lateness)))
+    }
+}
+
+/// The URL of the store and the stored name of the source, if `argument` lies in the history of a store.
+fn folder_of(argument: &str) -> Option<(String, String)> {
+    let url = match strip_s3_scheme(argument) {
+        Some(rest) => format!("s3://{rest}"),
+        None => {
+            let path = Path::new(argument.strip_prefix("file://").unwrap_or(argument));
+            format!("file://{}", path.canonicalize().ok()?.display())
+        }
+    };
+    let (store, rest) = url.rsplit_once(FOLDER)?;
+    // Opening a folder that is no store would leave files in it.
+    let is_store = store.strip_prefix("file://").is_none_or(|folder| Path::new(folder).join("control").is_dir());
+    is_store.then(|| (store.to_owned(), rest.split('/').next().unwrap_or(rest).to_owned()))
+}

@@ -46,7 +46,7 @@ pub use self::log_compiler::ControlLogCompiler;
 pub use self::meaning::result_meaning;
 pub use self::merge::DefinitionFile;
 pub use self::redefinition::{redefined_results, redefined_services, removed_owners};
-pub use self::rights::{ChangeRights, is_backfill_within, visible_text};
+pub use self::rights::{ChangeRights, check_places, is_backfill_within, visible_text};
 pub use self::set::{ChangeRefusal, DefinitionSet};
 pub use self::shape::RESERVED;
 pub use self::side_effects::side_effects;

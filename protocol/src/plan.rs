@@ -39,8 +39,10 @@ mod metadata;
 mod missing;
 mod operator;
 mod past;
+mod places;
 mod push;
 mod requested;
+mod result_size;
 mod row_key;
 mod row_share;
 mod scope;
@@ -82,6 +84,7 @@ pub use operator::{
     VarianceKind,
 };
 pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, KnownVersions, PlanImports, SourcePast};
+pub use places::{DataPlace, DeclaredPlaces, PlaceRights, PlaceScope};
 pub use push::{PushPlan, PushReturns};
 pub use requested::{QualifiedName, ReadCatalog, UnknownName};
 pub use row_key::RowKeyPlan;

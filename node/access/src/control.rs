@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use featuregrid_base::clock;
 use featuregrid_base::reload::{ReloadMessages, ReloadedValue};
 use featuregrid_base::tasks::{self, TaskKind};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{DeclaredPlaces, Plan};
 
 use crate::audit::{AuditLog, AuditTarget};
 use crate::authenticator::CallerAuthenticator;
@@ -163,6 +163,12 @@ impl AccessControl {
             }
         });
         watch.detach();
+    }
+
+    /// See [`AccessRules::unshared_places`].
+    #[must_use]
+    pub fn unshared_places(&self, declared: &DeclaredPlaces) -> Vec<String> {
+        self.rules.get().unshared_places(declared)
     }
 
     /// Whether a node that has just started should not be ready yet, because an issuer has not supplied its keys.

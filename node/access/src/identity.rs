@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use featuregrid_protocol::plan::ObjectScope;
+use featuregrid_protocol::plan::{DeclaredPlaces, ObjectScope, PlaceRights, PlaceScope};
 use hyper::http::Extensions;
 
 use crate::limits::GrantLimits;
@@ -12,7 +12,13 @@ use crate::roles::{AccessRole, RoleSet};
 use crate::rules::{AccessRules, GrantSubject};
 
 pub(crate) static ANONYMOUS: LazyLock<Arc<CallerIdentity>> = LazyLock::new(|| {
-    Arc::new(CallerIdentity { name: "anonymous".into(), roles: RoleSet::ALL, scopes: Default::default(), limits: None })
+    Arc::new(CallerIdentity {
+        name: "anonymous".into(),
+        roles: RoleSet::ALL,
+        scopes: Default::default(),
+        places: Default::default(),
+        limits: None,
+    })
 });
 
 #[derive(Debug)]
@@ -23,6 +29,8 @@ pub struct CallerIdentity {
     /// For each role, the objects to which it is restricted; `None` means no restriction. All are `None` if the access
     /// file has no `only`.
     scopes: [Option<Arc<ObjectScope>>; AccessRole::ALL.len()],
+    /// For each role, the topics and paths that the caller's grants list. A grant without `only` lists none.
+    places: [PlaceScope; AccessRole::ALL.len()],
     /// The `to` and the limits of the caller's first grant that has limits.
     pub(crate) limits: Option<(String, GrantLimits)>,
 }
@@ -43,11 +51,17 @@ impl CallerIdentity {
     pub(crate) fn new(name: &str, rules: &AccessRules, is_subject: impl Fn(&GrantSubject) -> bool) -> Arc<Self> {
         let grants = || rules.grants.iter().filter(|grant| is_subject(&grant.subject));
         let scope = |role| union(grants().filter(|grant| grant.roles.contains(role)).map(|grant| &grant.scope));
-        let has_restricted_grants = !rules.names.is_empty();
+        let places = |role| {
+            let mut places = PlaceScope::default();
+            grants().filter(|grant| grant.roles.contains(role)).for_each(|grant| places.extend(&grant.places));
+            places
+        };
+        let has_restricted_grants = rules.grants.iter().any(|grant| grant.scope.is_some());
         Arc::new(Self {
             name: name.into(),
             roles: grants().flat_map(|grant| grant.roles.iter()).collect(),
             scopes: AccessRole::ALL.map(|role| if has_restricted_grants { scope(role) } else { None }),
+            places: AccessRole::ALL.map(places),
             limits: grants().find_map(|grant| Some((grant.to.clone(), grant.limits?))),
         })
     }
@@ -59,11 +73,39 @@ impl CallerIdentity {
         union(roles.iter().map(|role| &self.scopes[*role as usize]))
     }
 
+    #[must_use]
+    pub fn places(&self, role: AccessRole) -> &PlaceScope {
+        &self.places[role as usize]
+    }
+
+    /// `define` is the caller's scope for that role.
+    #[must_use]
+    pub fn place_rights<'r>(&'r self, define: &'r ObjectScope, declared: &'r DeclaredPlaces) -> PlaceRights<'r> {
+        PlaceRights {
+            declared,
+            define,
+            allowed: self.places(AccessRole::Define),
+            shared: self.places(AccessRole::Read),
+        }
+    }
+
+    /// The objects and places to which `role` is limited, or `None` if it is not.
+    #[must_use]
+    pub fn describe_limit(&self, role: AccessRole) -> Option<String> {
+        Some(describe_only(self.scopes[role as usize].as_ref()?, self.places(role)))
+    }
+
     /// Whether the caller has `role` for all objects.
     #[must_use]
     pub fn has_unlimited(&self, role: AccessRole) -> bool {
         self.roles.contains(role) && self.scopes[role as usize].is_none()
     }
+}
+
+pub(crate) fn describe_only(objects: &ObjectScope, places: &PlaceScope) -> String {
+    let mut parts = vec![objects.to_string(), places.to_string()];
+    parts.retain(|part| !part.is_empty());
+    parts.join(", ")
 }
 
 /// The union of scopes, where `None` means all objects. The union of no scopes is empty.
@@ -97,6 +139,18 @@ mod tests {
         assert_eq!(caller.scope(&[Define, Operate]).unwrap().to_string(), "owner `ads`");
         let caller = identity(&["may: [read, define], only: { owner: ads }", "may: read"]).unwrap();
         assert_eq!([Read, Define, Operate].map(|role| caller.has_unlimited(role)), [true, false, false]);
+    }
+
+    #[test]
+    fn places_come_only_from_grants_that_list_them() {
+        let caller =
+            identity(&["may: read", "may: [read, push], only: { topics: 'ads_*', paths: lake/ads/ }"]).unwrap();
+        assert_eq!(caller.places(Read).to_string(), "topic `ads_*`, path `lake/ads`");
+        assert!(caller.has_unlimited(Read) && caller.places(Define).is_empty());
+        assert_eq!(*caller.scope(&[AccessRole::Push]).unwrap(), ObjectScope::default());
+        for only in ["topics: 'a*b'", "topics: 'a, b'", "paths: lake/../x", "paths: /", "paths: 'lake/*.csv'"] {
+            assert!(identity(&[&format!("may: read, only: {{ {only} }}")]).is_err(), "{only}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
@@ -16,15 +16,16 @@ use featuregrid_base::text_file;
 use featuregrid_protocol::client::is_loopback;
 use featuregrid_protocol::diagnostics::location::LocatedText;
 use featuregrid_protocol::diagnostics::suggest;
-use featuregrid_protocol::plan::{ObjectKind, ObjectScope, Plan};
+use featuregrid_protocol::plan::{DeclaredPlaces, ObjectKind, ObjectScope, PlaceScope, Plan};
 use featuregrid_protocol::time::Timestamp;
 use hyper::Uri;
 use serde_json::Value;
 
 use crate::api_token::Sha256Digest;
 use crate::calls::ClientApi;
+use crate::identity::{CallerIdentity, describe_only};
 use crate::limits::GrantLimits;
-use crate::roles::RoleSet;
+use crate::roles::{AccessRole, RoleSet};
 
 #[derive(Debug, Default)]
 pub struct AccessRules {
@@ -88,6 +89,8 @@ pub(crate) struct AccessGrant {
     pub(crate) roles: RoleSet,
     /// The objects to which `only` restricts the grant.
     pub(crate) scope: Option<Arc<ObjectScope>>,
+    /// The topics and paths under `only`.
+    pub(crate) places: PlaceScope,
     pub(crate) limits: Option<GrantLimits>,
 }
 
@@ -142,12 +145,36 @@ impl AccessRules {
         warnings
     }
 
+    /// A warning for each object in force that one of its definers could not declare as it is.
+    #[must_use]
+    pub fn unshared_places(&self, declared: &DeclaredPlaces) -> Vec<String> {
+        let subjects: BTreeSet<&str> = self.grants.iter().map(|grant| &*grant.to).collect();
+        let mut warnings = Vec::new();
+        for to in subjects {
+            let is_subject =
+                |subject: &GrantSubject| self.grants.iter().any(|grant| grant.to == to && grant.subject == *subject);
+            let caller = CallerIdentity::new(to, self, is_subject);
+            let Some(define) = caller.scope(&[AccessRole::Define]) else { continue };
+            warnings.extend(
+                caller
+                    .place_rights(&define, declared)
+                    .refusals()
+                    .map(|refusal| format!("an object keeps running, but cannot be changed: {to} may not {refusal}")),
+            );
+        }
+        warnings
+    }
+
     /// One line for each grant and each open port.
     #[must_use]
     pub fn describe(&self) -> Vec<[String; 2]> {
         let grants = self.grants.iter().map(|grant| {
             let roles = grant.roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(", ");
-            let only = grant.scope.as_ref().map(|scope| format!(", only {scope}")).unwrap_or_default();
+            let only = grant
+                .scope
+                .as_ref()
+                .map(|scope| format!(", only {}", describe_only(scope, &grant.places)))
+                .unwrap_or_default();
             [grant.to.clone(), roles + &only + if grant.limits.is_some() { " (with limits)" } else { "" }]
         });
         grants

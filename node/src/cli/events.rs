@@ -80,6 +80,8 @@ fn print(record: &v1::RecentRecord) {
     if let Some(payload) = &record.payload {
         let rest = if record.payload_bytes > payload.len() as u64 { "…" } else { "" };
         line("payload", &format!("{}{rest}", String::from_utf8_lossy(payload)));
+    } else if record.payload_bytes > 0 {
+        line("payload", "(hidden, because your grants do not cover the raw records)");
     }
     for event in &record.events {
         let fields =

@@ -4,7 +4,7 @@
 use super::document;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
-use crate::plan::{ObjectKind, ObjectScope};
+use crate::plan::{DataPlace, ObjectKind, ObjectScope};
 use crate::yaml::{self, YamlNode, YamlValue};
 
 /// A top-level key of the definitions that contains named objects.
@@ -38,30 +38,6 @@ pub(super) struct WrittenObject<'n> {
 pub(super) struct ObjectReference<'n> {
     pub(super) kind: ObjectKind,
     pub(super) name: &'n str,
-}
-
-/// Where an object reads or writes its records.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum DataPlace<'n> {
-    Topic(&'n str),
-    /// The connection, and the steps of the path.
-    Files(Vec<&'n str>),
-}
-
-impl DataPlace<'_> {
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Files(one), Self::Files(other)) => one.starts_with(other) || other.starts_with(one),
-            _ => self == other,
-        }
-    }
-
-    pub(super) fn label(&self) -> String {
-        match self {
-            Self::Topic(topic) => format!("topic {}", quoted(topic)),
-            Self::Files(steps) => format!("the files {}", quoted(&steps.join("/"))),
-        }
-    }
 }
 
 /// Parses definitions and ignores errors. Invalid YAML yields an empty tree.
@@ -129,11 +105,14 @@ impl<'n> WrittenObject<'n> {
         self.node.member("owner").filter(|owner| !owner.is_empty()).and_then(YamlNode::text).unwrap_or_default()
     }
 
-    pub(super) fn place(self) -> Option<DataPlace<'n>> {
+    pub(super) fn place(self) -> Option<DataPlace> {
         let text = |section, key| self.node.member(section)?.member(key)?.text();
-        let Some(connection) = text("files", "connection") else { return text("kafka", "topic").map(DataPlace::Topic) };
-        let path = text("files", "path").unwrap_or_default().split('/').filter(|step| !["", "."].contains(step));
-        Some(DataPlace::Files([connection].into_iter().chain(path).collect()))
+        match text("files", "connection") {
+            Some(connection) => {
+                Some(DataPlace::files(&format!("{connection}/{}", text("files", "path").unwrap_or_default())))
+            }
+            None => text("kafka", "topic").map(|topic| DataPlace::Topic(topic.to_owned())),
+        }
     }
 
     /// Whether the `scope` of an access right includes this object, by its owner or by its name.

@@ -11,7 +11,7 @@ use super::set::DefinitionSet;
 use crate::diagnostics::errors::quoted;
 use crate::limits::VIEWS_MAX;
 use crate::plan::sink::SinkPlan;
-use crate::plan::{ObjectKind, ObjectScope, Plan};
+use crate::plan::{ObjectKind, ObjectScope, PlaceRights, Plan};
 use crate::yaml::{self, YamlNode};
 
 /// The scopes of a caller that proposes a change. Each check returns a refusal that continues the sentence "IDENTITY
@@ -61,10 +61,8 @@ impl ChangeRights<'_> {
                     self.define
                 ));
             }
-            // `parts` omits metadata, so a change of metadata alone needs no further rights.
-            if earlier.is_none_or(|earlier| metadata::parts(earlier) != metadata::parts(object)) {
+            if is_redefined(object, before) {
                 self.check_references(object, before, after)?;
-                self.check_place(object, before)?;
             }
         }
         Ok(())
@@ -186,30 +184,28 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
-    /// Checks that the caller may use the *place* of `object`: its topic or files. Otherwise a table could read the
-    /// events of others, and a sink could write them.
-    fn check_place(self, object: WrittenObject<'_>, before: &YamlNode) -> Result<(), String> {
-        let Some(place) = object.place() else { return Ok(()) };
-        let has_same_place = object.namesake(before).is_some_and(|earlier| earlier.place() == object.place());
-        if has_same_place {
-            return Ok(());
-        }
-        // A sink writes to the place, which needs the right to define its other users. For any other object, the right
-        // to read them suffices.
-        let is_allowed = |other: WrittenObject<'_>| match object.is(ObjectKind::Sink) {
-            true => other.is_covered(self.define),
-            false => self.may_read(other),
-        };
-        let mut users = objects::all(before).filter(|other| other.place().is_some_and(|used| used.overlaps(&place)));
-        match users.all(is_allowed) {
-            true => Ok(()),
-            false => Err(format!("use {} for {}, because an object of others does", place.label(), object.label())),
-        }
-    }
-
     fn may_read(self, object: WrittenObject<'_>) -> bool {
         object.is_covered(self.define) || self.read.is_none_or(|read| object.is_covered(read))
     }
+}
+
+/// Checks the topic or the files of each object that `proposed` adds or redefines. Otherwise a table could read the
+/// events of others, and a sink could write them. Must follow [`ChangeRights::check`], which bounds the input.
+pub fn check_places(rights: PlaceRights<'_>, served: &str, proposed: &DefinitionSet) -> Result<(), String> {
+    let [before, after] = [served, proposed.text()].map(objects::tree);
+    for object in objects::all(&after).filter(|object| is_redefined(*object, &before)) {
+        match object.place() {
+            Some(place) if object.is(ObjectKind::Sink) => rights.check_writer(&place, object.label())?,
+            Some(place) => rights.check_reader(&place, object.label())?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Whether the object is new, or differs from its namesake in more than its metadata.
+fn is_redefined(object: WrittenObject<'_>, before: &YamlNode) -> bool {
+    object.namesake(before).is_none_or(|earlier| metadata::parts(earlier) != metadata::parts(object))
 }
 
 /// The plan from which to take the owner of a sink, source or table, or `None` if `plan` does not declare the object.

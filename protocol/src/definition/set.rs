@@ -278,7 +278,7 @@ impl DefinitionSet {
             for key in join_keys.flat_map(YamlNode::items) {
                 errors.drop_advice(key.at);
             }
-            errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
+            errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs, or adds a field whose name its derived source uses; wait until that object has changed, or choose another name");
         }
         merged.check(errors, &self.name)
     }

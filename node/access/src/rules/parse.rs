@@ -12,7 +12,7 @@ use featuregrid_base::http_client::HttpProxy;
 use featuregrid_base::memory::parse_size;
 use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
 use featuregrid_protocol::diagnostics::suggest;
-use featuregrid_protocol::plan::{ObjectKind, ObjectScope};
+use featuregrid_protocol::plan::{ObjectKind, ObjectScope, PlaceScope};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
@@ -80,11 +80,11 @@ fn parse_grant(node: &YamlNode, rules: &mut AccessRules) -> Parsed<AccessGrant> 
     let limits = limits_node.map(grant_limits).transpose()?.filter(|limits| *limits != GrantLimits::default());
 
     // `keys` treats null as missing, so read `only` directly: an empty `only` must not grant everything.
-    let scope = match node.member("only") {
-        Some(only) => Some(Arc::new(parse_scope(only, &mut rules.names)?)),
-        None => None,
+    let Some(only) = node.member("only") else {
+        return Ok(AccessGrant { to, subject, roles, scope: None, places: PlaceScope::default(), limits });
     };
-    Ok(AccessGrant { to, subject, roles, scope, limits })
+    let (scope, places) = parse_scope(only, &mut rules.names)?;
+    Ok(AccessGrant { to, subject, roles, scope: Some(Arc::new(scope)), places, limits })
 }
 
 fn parse_issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedIssuer> {
@@ -176,15 +176,16 @@ fn parse_subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> 
     }
 }
 
-/// Parses a grant's `only`, which restricts the grant to some objects. The listed names are also appended to
+/// Parses a grant's `only`, which restricts the grant to some objects and places. The names of objects are also appended to
 /// `granted_names`, so that the node can warn about those that the definitions lack.
-fn parse_scope(node: &YamlNode, granted_names: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
+fn parse_scope(node: &YamlNode, granted_names: &mut Vec<GrantedName>) -> Parsed<(ObjectScope, PlaceScope)> {
     let empty = || mistake(node.at, "`only` names nothing; write, for example, { owner: ads } or { views: [clicks] }");
     if node.entries().is_empty() {
         return Err(empty());
     }
 
-    let [owners, views, services, sources] = keys(node, ["owner", "views", "services", "sources"])?;
+    let [owners, views, services, sources, topics, paths] =
+        keys(node, ["owner", "views", "services", "sources", "topics", "paths"])?;
     let mut names = |list, kind| {
         let name = |item: &YamlNode| {
             let value = scalar(item, |text| Ok(text.to_owned()))?;
@@ -199,7 +200,27 @@ fn parse_scope(node: &YamlNode, granted_names: &mut Vec<GrantedName>) -> Parsed<
         services: names(services, Some(ObjectKind::Service))?,
         sources: names(sources, Some(ObjectKind::Source))?,
     };
-    if scope == ObjectScope::default() { Err(empty()) } else { Ok(scope) }
+    let places = PlaceScope {
+        topics: items(topics).iter().map(|item| scalar(item, topic_pattern)).collect::<Parsed<_>>()?,
+        paths: items(paths).iter().map(|item| scalar(item, path_prefix)).collect::<Parsed<_>>()?,
+    };
+    if scope == ObjectScope::default() && places.is_empty() { Err(empty()) } else { Ok((scope, places)) }
+}
+
+fn topic_pattern(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix('*').unwrap_or(text);
+    match name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
+        true => Ok(text.to_owned()),
+        false => Err("this is not a topic; write its name, or the beginning of several names followed by *".to_owned()),
+    }
+}
+
+fn path_prefix(text: &str) -> Result<String, String> {
+    let path = text.strip_suffix('/').unwrap_or(text);
+    match path.contains(['*', '\\']) || path.split('/').any(|step| ["", ".", ".."].contains(&step)) {
+        true => Err("write CONNECTION or CONNECTION/PATH, which includes everything below it".to_owned()),
+        false => Ok(path.to_owned()),
+    }
 }
 
 fn grant_limits(node: &YamlNode) -> Parsed<GrantLimits> {

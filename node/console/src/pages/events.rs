@@ -58,7 +58,14 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 fn record_table(query: &PageQuery, records: &[RecentRecord]) -> Markup {
     table(query, "events", [Left("Record"), Wide("Payload"), Wide("Decoded fields")], records, |record| {
         let payload = record.payload.as_deref().map(|start| format::payload(start, record.payload_bytes));
-        [origin(record), html! { @if let Some(payload) = payload { pre { (payload) } } }, fields(record)]
+        let payload = html! {
+            @if let Some(payload) = payload {
+                pre { (payload) }
+            } @else if record.payload_bytes > 0 {
+                "Hidden, because your grants do not cover the raw records."
+            }
+        };
+        [origin(record), payload, fields(record)]
     })
 }
 

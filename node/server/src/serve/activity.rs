@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_access::AccessRole::Operate;
+use featuregrid_access::CallerIdentity;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::tasks::TaskHandle;
 use featuregrid_protocol::plan::ObjectKind;
@@ -25,7 +26,7 @@ use self::events::NewestRecords;
 use self::keys::KeyTally;
 use self::tail::{SourceTail, TailCollector};
 use self::traffic::TrafficHistory;
-use super::rights::{CallerRights, SEEING};
+use super::rights::{CallerRights, RecordRights, SEEING};
 use super::service::deadline;
 use crate::node::Node;
 use crate::past::read_in_background;
@@ -85,7 +86,17 @@ impl Activity for ActivityService {
         let visible_views = plan.views.iter().map(|view| rights.covers(ObjectKind::View, &view.name)).collect();
         let records = NewestRecords::new(Arc::clone(&plan), checked_limit(*limit)?, visible_views);
         let tail = SourceTail { plan: Arc::clone(&plan), source };
-        Ok(Response::new(self.collect(tail, records, deadline(&request)).await?.into_reply()))
+        let mut reply = self.collect(tail, records, deadline(&request)).await?.into_reply();
+
+        let raw_rights = RecordRights::new(&self.node, CallerIdentity::of(request.extensions()), &plan, source);
+        if raw_rights.require_reading().is_err() {
+            // An explanation quotes the payload.
+            for record in &mut reply.records {
+                record.payload = None;
+                record.explanation.clear();
+            }
+        }
+        Ok(Response::new(reply))
     }
 
     async fn list_keys(&self, request: Request<v1::ListKeysRequest>) -> Result<Response<v1::ListKeysResponse>, Status> {

@@ -10,14 +10,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::http::Extensions;
-use featuregrid_access::{AccessRole, CallerIdentity};
+use featuregrid_access::{AccessControl, AccessRole, CallerIdentity};
+use featuregrid_actors::shard::PartitionCopies;
 use featuregrid_base::convert::encode;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{clock, obstacles};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
 use featuregrid_protocol::plan::{ObjectKind, Plan, SourceKind, SourcePlan};
 use featuregrid_protocol::wire::v1;
@@ -28,7 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
-use super::replay::{DeadLetterSelection, replay};
+use super::replay::{DeadLetterSelection, DeadLetterUse, replay};
 use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
 use super::service::{deadline, event_micros, read_status, unbounded_deadline};
@@ -53,13 +54,23 @@ const NEWEST_MAX: u64 = 10_000;
 
 pub(super) struct AdminService {
     node: Arc<Node>,
+    access: Option<Arc<AccessControl>>,
     /// Allows one explanation at a time to scan past events.
     scans: Semaphore,
 }
 
 impl AdminService {
-    pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, scans: Semaphore::new(1) }
+    pub(super) fn new(node: Arc<Node>, access: Option<Arc<AccessControl>>) -> Self {
+        Self { node, access, scans: Semaphore::new(1) }
+    }
+
+    fn warnings(&self, plan: &Plan, copies: &BTreeMap<SourceId, PartitionCopies>) -> Vec<String> {
+        let mut warnings = self.node.warnings.clone();
+        warnings.extend(copies.iter().filter_map(|(source, copies)| Some(copies.warning(plan.source(*source)?))));
+        if let Some(access) = &self.access {
+            warnings.extend(access.unshared_places(&self.node.plans.places()));
+        }
+        warnings
     }
 }
 
@@ -212,7 +223,7 @@ impl Admin for AdminService {
                 .collect(),
             sources_needing_upgrade: sources_needing_upgrade(&plan),
             stopped_sources: stopped.map(|source| source.name.clone()).collect(),
-            warnings: self.node.warnings.clone(),
+            warnings: self.warnings(&plan, &state.copies),
             lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self
@@ -296,8 +307,16 @@ impl Admin for AdminService {
             return Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }));
         }
 
+        if !reached {
+            let plan = self.node.router.plan();
+            let hidden = CallerRights::of(request.extensions(), &plan, SEEING).hidden_names();
+            return Err(Status::deadline_exceeded(format!(
+                "some snapshots were not written in time, because {}; wait longer, or see `featuregrid status`",
+                hidden.redact(&self.node.services.describe_lag(&ends))
+            )));
+        }
         let durable = tokio::time::timeout_at(deadline.into(), self.node.make_durable(&ends));
-        if !reached || durable.await.is_err() {
+        if durable.await.is_err() {
             let age = self.node.snapshots.durability().oldest.0 / 1_000_000;
             return Err(Status::deadline_exceeded(format!(
                 "some snapshots were not written in time; the oldest is {age} s old; wait longer, or check the object store (`featuregrid status`)"
@@ -346,7 +365,12 @@ impl Admin for AdminService {
         request: Request<v1::ListDeadLettersRequest>,
     ) -> Result<Response<Self::ListDeadLettersStream>, Status> {
         let (_, caller, v1::ListDeadLettersRequest { filter, limit, newest_first }) = request.into_parts();
-        let filter = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.unwrap_or_default())?;
+        let filter = DeadLetterSelection::new(
+            &self.node,
+            CallerIdentity::of(&caller),
+            filter.unwrap_or_default(),
+            DeadLetterUse::List,
+        )?;
 
         let node = Arc::clone(&self.node);
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
@@ -363,7 +387,8 @@ impl Admin for AdminService {
             self.node.require_appendable()?;
         }
         let filter = filter.unwrap_or_default();
-        let selection = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.clone())?;
+        let selection =
+            DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.clone(), DeadLetterUse::Replay)?;
         let node = Arc::clone(&self.node);
         let plan = node.plans.latest();
 

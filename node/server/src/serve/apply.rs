@@ -19,7 +19,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::{BackfillEnd, FillRequest};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition;
-use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, is_backfill_within};
+use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, check_places, is_backfill_within};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::sink::SinkDestination;
@@ -169,7 +169,10 @@ impl ApplyAttempt<'_> {
         }
 
         let files = self.files()?;
-        self.check_rights(|limits| limits.check(text, &files))?;
+        self.check_rights(|limits| {
+            limits.check(text, &files)?;
+            check_places(self.caller.place_rights(limits.define, &node.plans.places()), text, &files)
+        })?;
         let define_rights = CallerRights::new(self.caller, served, &[AccessRole::Define]);
         self.check_recomputed_objects(&define_rights)?;
 

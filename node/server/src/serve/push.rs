@@ -6,11 +6,12 @@
 //! 3. The features are read as soon as the event is applied.
 //! 4. `lateness` finds out whether the event came too late to count.
 //!
-//! `table` pushes a row of a table instead, and `many` a batch of events.
+//! `table` pushes a row of a table instead, and `many` a batch of events. `memory` bounds the pushes in flight.
 
 mod check;
 mod event;
 mod many;
+mod memory;
 mod table;
 mod lateness;
 mod stage;
@@ -38,12 +39,13 @@ use self::check::new_record;
 use self::event::{DecodedEvent, DescribedRows};
 use self::lateness::PushLateness;
 pub(super) use self::many::push_many;
+pub(super) use self::memory::limit_memory;
 use self::stage::PushStage;
 use super::request_values::CallRequestValues;
 use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
 use super::response::{ReplyLayout, ReplyOptions};
-use super::rights::CallerRights;
+use super::rights::{CallerRights, RecordRights};
 use super::service::read_status;
 use crate::joins::{ReadConditions, ViewGroup};
 use crate::node::Node;
@@ -89,7 +91,7 @@ async fn push_in_stages(
     node.clock.require_right()?;
     node.require_appendable()?;
     let plan = node.router.plan();
-    let source = find_source(&plan, caller, &request.source)?;
+    let source = find_source(node, &plan, caller, &request.source)?;
     CallerRights::new(caller, &plan, &[AccessRole::Read]).require_read(&request.views, &[], &request.service)?;
     match plan.sources[source].kind {
         SourceKind::Table(_) | SourceKind::ChangingRows(..) => {
@@ -198,7 +200,7 @@ fn deprecations(plan: &Plan, source: &str) -> Vec<String> {
     plan.metadata.deprecation(ObjectKind::Source, source).into_iter().collect()
 }
 
-fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<SourceId, Status> {
+fn find_source(node: &Node, plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<SourceId, Status> {
     CallerRights::new(caller, plan, &[AccessRole::Push]).require(ObjectKind::Source, name)?;
     let source = plan.sources.id_of(name).filter(|id| !plan.sources[*id].has_ended()).ok_or_else(|| {
         Status::not_found(format!("there is no source `{name}`; available: {}", plan.sources.names()))
@@ -207,7 +209,9 @@ fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<Sourc
         let advice = "nothing was appended; push the event again after `featuregrid sources resume`";
         return Err(Status::failed_precondition(format!("source `{name}` is stopped; {advice}")));
     }
-    plan.sources[source].require_own_events().map(|()| source).map_err(Status::invalid_argument)
+    plan.sources[source].require_own_events().map_err(Status::invalid_argument)?;
+    RecordRights::new(node, caller, plan, source).require_appending(AccessRole::Push)?;
+    Ok(source)
 }
 
 /// Fails if the partition to which an event was appended is halted.

@@ -15,7 +15,7 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::reexamine::{DeadLetterExaminer, ImportOverlap};
-use super::rights::CallerRights;
+use super::rights::{CallerRights, RecordRights};
 use crate::ingest::dead_letters::erasure::DeadLetterEraser;
 use crate::ingest::dead_letters::replays::{ReplayLedger, ReplayState};
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
@@ -58,8 +58,20 @@ pub(super) struct DeadLetterSelection {
     sources: Option<Vec<SourceId>>,
 }
 
+/// What a caller wants to do with dead letters.
+#[derive(Clone, Copy)]
+pub(super) enum DeadLetterUse {
+    List,
+    Replay,
+}
+
 impl DeadLetterSelection {
-    pub(super) fn new(node: &Node, caller: &CallerIdentity, filter: v1::DeadLetterFilter) -> Result<Self, Status> {
+    pub(super) fn new(
+        node: &Node,
+        caller: &CallerIdentity,
+        filter: v1::DeadLetterFilter,
+        purpose: DeadLetterUse,
+    ) -> Result<Self, Status> {
         let plan = node.router.plan();
         let rights = CallerRights::new(caller, &plan, &[AccessRole::Operate]);
         if let Some(source) = &filter.source {
@@ -74,7 +86,20 @@ impl DeadLetterSelection {
             .into_iter()
             .filter(|name| rights.covers(ObjectKind::Source, name))
             .filter_map(|name| plan.sources.id_of(name));
-        Ok(Self { sources: Some(ids.collect()), filter })
+        let mut sources = Vec::new();
+        for source in ids {
+            let records = RecordRights::new(node, caller, &plan, source);
+            let allowed = match purpose {
+                DeadLetterUse::List => records.require_reading(),
+                DeadLetterUse::Replay => records.require_appending(AccessRole::Operate),
+            };
+            match allowed {
+                Ok(()) => sources.push(source),
+                Err(denial) if filter.source.is_some() => return Err(denial),
+                Err(_) => {}
+            }
+        }
+        Ok(Self { sources: Some(sources), filter })
     }
 
     pub(super) fn matches(&self, dead_letter: &DeadLetter) -> bool {

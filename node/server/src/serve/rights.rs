@@ -1,9 +1,10 @@
 //! Restricts a call to the objects that its caller has been granted. `replies` removes all other objects from replies,
-//! and `hidden_names` removes their names from messages.
+//! and `hidden_names` removes their names from messages. `records` guards the raw records of shared topics and files.
 //!
 //! A name is checked before it is looked up, so that a hidden object and a missing one get the same error.
 
 mod hidden_names;
+mod records;
 mod replies;
 
 use std::collections::BTreeSet;
@@ -18,6 +19,7 @@ use tonic::Status;
 
 pub(super) use self::hidden_names::HIDDEN;
 use self::hidden_names::HiddenNames;
+pub(super) use self::records::RecordRights;
 use crate::node::Node;
 
 /// The roles that each let a caller see the definitions and the status of an object.

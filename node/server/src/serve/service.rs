@@ -24,7 +24,7 @@ use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 /// A call without a deadline ends after this long.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 /// The upper bound of a client's deadline.
-const DEADLINE_MAX: Duration = Duration::from_secs(600);
+pub(super) const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// Bounds of the margin (5 % of the timeout) by which the server gives up before the client. With a long timeout the
 /// error arrives in time even from a busy node; a short timeout loses little.
 const DEADLINE_MARGIN_MIN: Duration = Duration::from_millis(5);
@@ -106,7 +106,7 @@ impl FeatureGrid for FeatureGridService {
         let only = caller
             .roles
             .iter()
-            .filter_map(|role| Some((role.name().to_owned(), caller.scope(&[role])?.to_string())))
+            .filter_map(|role| Some((role.name().to_owned(), caller.describe_limit(role)?)))
             .collect();
         Ok(Response::new(v1::GetIdentityResponse { identity: caller.name.to_string(), roles, only }))
     }

@@ -11,7 +11,7 @@ use featuregrid_actors::ownership::control::{ActivationHistory, ActiveEntry, Sto
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{DeclaredPlaces, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,6 +24,8 @@ pub struct PlanRegistry {
     level: Mutex<FormatLevel>,
     entries: Mutex<BTreeMap<ControlIndex, Arc<ActiveEntry>>>,
     index_at_start: ControlIndex,
+    /// A cache, with the revision of the definitions for which it holds.
+    places: Mutex<Option<(ControlIndex, Arc<DeclaredPlaces>)>>,
 }
 
 impl PlanRegistry {
@@ -37,6 +39,7 @@ impl PlanRegistry {
             level: Mutex::new(FormatLevel::NEWEST),
             entries: Mutex::default(),
             index_at_start: ControlIndex(0),
+            places: Mutex::default(),
         }
     }
 
@@ -48,6 +51,7 @@ impl PlanRegistry {
             level: Mutex::new(log.position().level),
             entries: Mutex::new(log.entries.clone()),
             index_at_start: log.history.latest().index,
+            places: Mutex::default(),
         }
     }
 
@@ -66,6 +70,16 @@ impl PlanRegistry {
     #[must_use]
     pub fn latest(&self) -> Arc<Plan> {
         Arc::clone(&self.history.borrow().latest().plan)
+    }
+
+    /// Which objects have first declared each topic and each path.
+    pub(crate) fn places(&self) -> Arc<DeclaredPlaces> {
+        let history = self.history();
+        let revision = history.latest().plan.revision();
+        let mut cached = self.places.lock();
+        cached.take_if(|(known, _)| *known != revision);
+        let plans = history.iter().map(|activation| &*activation.plan);
+        Arc::clone(&cached.get_or_insert_with(|| (revision, Arc::new(DeclaredPlaces::of(plans)))).1)
     }
 
     /// The format level in force, which determines the data formats that nodes may use. The level can rise while the

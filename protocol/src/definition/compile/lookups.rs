@@ -72,7 +72,8 @@ impl LookupScope<'_> {
         let errors_before = errors.len();
         for ComputedFieldDraft { name, .. } in computed.iter().filter(|field| fields.contains(&field.name.value)) {
             let [field, parent] = [name.value.as_str(), &inherited.name].map(quoted);
-            errors.add(name.at, format!("the field {field} is inherited from {parent}; remove or rename this one"));
+            let advice = "remove or rename this one, or give the field of the parent another name";
+            errors.add(name.at, format!("the field {field} is inherited from {parent}; {advice}"));
         }
         let uses = find_uses(lookups, computed, errors);
         let views = self.find_views(lookups, errors)?;

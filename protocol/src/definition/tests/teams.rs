@@ -1,6 +1,7 @@
 //! Several files, variables, owners, protection and limited rights.
 
 mod derived_sources;
+mod places;
 
 use super::*;
 use crate::plan::{ObjectKind, ObjectScope};
@@ -170,8 +171,6 @@ fn limited_rights_name_only_what_they_may_read() {
     assert_refused(check("  next: [missing]"), "read view `missing`");
     assert_refused(check("  risk: [both]"), "names of others");
     assert_refused(check("feature_views: { v: { entity: user, source: s } }"), "read source `s`");
-    assert_refused(check("tables: { copy: { kafka: { topic: t } } }"), "use topic `t`");
-    assert_refused(check("sinks: { out: { features: [ranking], kafka: { topic: r } } }"), "use topic `r`");
     assert_refused(rights.check(cluster().text(), &only(FRAUD_TEAM)), "objects of owner `fraud`");
     assert_refused(rights.check(cluster().text(), &all(&[ADS])), "add --only");
 
@@ -185,18 +184,9 @@ fn limited_rights_name_only_what_they_may_read() {
 }
 
 #[test]
-fn limited_rights_reach_neither_the_files_nor_the_removed_tables_of_others() {
+fn limited_rights_do_not_reach_the_removed_tables_of_others() {
     let define = &ObjectScope::of_owner("ads");
     let rights = ChangeRights { define, read: Some(define) };
-    let table = |owner, path| {
-        only(&format!("owner: {owner}\ntables: {{ {owner}: {{ files: {{ connection: c, path: {path} }} }} }}"))
-    };
-    let check = |path| rights.check(table("fraud", "daily/risk").text(), &table("ads", path));
-    for path in ["daily", "/daily//risk/", "./daily/risk/1.csv"] {
-        assert_refused(check(path), "use the files");
-    }
-    check("daily/risky").unwrap();
-
     let first = cluster().plan().unwrap();
     let after = |text: &str, served| all(&[SHARED, text]).plan_after(served, FormatLevel::NEWEST).unwrap();
     let served = after(FRAUD_TEAM.split("tables").next().unwrap(), &first);

@@ -75,6 +75,9 @@ impl ProblemList {
             self.add(Bad, format!("Backfill {} has failed: {}", backfill.control_index, backfill.failure));
         }
 
+        for warning in &status.warnings {
+            self.add(Warning, format!("Warning: {warning}"));
+        }
         for id in &status.schema_conflicts {
             self.add(
                 Warning,

@@ -70,7 +70,7 @@ async fn push_in_stages(
     }
 
     let plan = node.router.plan();
-    let source = find_source(&plan, caller, &request.source)?;
+    let source = find_source(node, &plan, caller, &request.source)?;
     let CheckedBatch { records, events, mut reply } = check(node, &plan, source, request, deadline).await?;
     super::redact(
         &plan,

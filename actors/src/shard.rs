@@ -19,7 +19,7 @@
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk. `expiry`: freeing expired entities.
-//! - `statistics`, `digest`, `explain`, `inspect`, `hot_keys`, `page_owners`: diagnostics.
+//! - `statistics`, `digest`, `explain`, `inspect`, `hot_keys`, `copies`, `page_owners`: diagnostics.
 
 mod answers;
 mod apply;
@@ -27,6 +27,7 @@ mod assignment;
 mod backfill;
 mod bounded;
 mod buffers;
+mod copies;
 mod hot_keys;
 mod derivation;
 mod digest;
@@ -65,6 +66,7 @@ use std::sync::Arc;
 pub use answers::{AnswerTable, PackedAnswers, ViewAnswer};
 pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, CleanupProgress, EvictionStore, MemoryBound, MemoryEvictionStore, NoEvictionStore};
+pub use copies::PartitionCopies;
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
 pub use entities::EntityDirectory;
 pub use eviction::EvictedRecord;

@@ -147,6 +147,12 @@ groups:
         annotations:
           summary: "A changed row was missing from an aggregate: this is a bug in featuregrid"
           runbook_url: RUNBOOK.md#featuregridretractionsareunmatched
+      - alert: FeaturegridEventsCountTwice
+        expr: increase(featuregrid_partition_copies_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Source {{ $labels.source }} has copies of events in different partitions"
+          runbook_url: RUNBOOK.md#featuregrideventscounttwice
       - alert: FeaturegridSinkIsStopped
         expr: featuregrid_sink_stopped == 1
         for: 1m

@@ -20,8 +20,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
     ActorFacts, AnswerTable, CleanupProgress, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError,
-    RecordQuery, RestoreSlice, ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, StoredRow,
-    SweepBudget, TableSection,
+    PartitionCopies, RecordQuery, RestoreSlice, ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey,
+    StoredRow, SweepBudget, TableSection,
 };
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -134,6 +134,8 @@ pub struct ShardStatus {
     pub merged_tiles: u64,
     /// How many times the old version of a changed row was not found in the aggregates, which indicates a bug.
     pub unmatched_retractions: u64,
+    /// One entry for each source that has copies of events in different partitions.
+    pub copies: Vec<PartitionCopies>,
     /// How many read batches the shard has handled.
     pub reads: u64,
     /// The recent hot keys of each range that has any.

@@ -467,6 +467,7 @@ impl ShardState {
             evicted_bytes: self.shard.evicted_bytes(),
             reloaded: self.shard.reloaded(),
             unmatched_retractions: statistics.unmatched_retractions(),
+            copies: statistics.copies(),
             scanned_evicted: self.shard.scanned_evicted(),
             bytes: statistics.bytes(),
             index_bytes: statistics.index_bytes(),

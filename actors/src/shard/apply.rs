@@ -211,6 +211,9 @@ impl FrameApplier<'_> {
             // Note that the range has changed since its last snapshot began.
             state.changed = state.generation;
             sample_hot_key(state, self.scratch, frame, &row);
+            if let Some(id) = row.id {
+                self.scratch.copies.observe(state.layout.plan.sources.root_partition(frame.partition), row.head, id);
+            }
 
             let wanted = (state.frontier, Arc::as_ptr(&state.layout));
             if bounds_of != Some(wanted) {

@@ -7,6 +7,7 @@
 use featuregrid_protocol::ids::ControlIndex;
 use smallvec::SmallVec;
 
+use super::copies::CopyDetector;
 use super::derivation::DerivationState;
 use super::layout::ViewBoundsCache;
 use super::lookup_replay::LookupReplay;
@@ -33,6 +34,7 @@ pub(super) struct WriteBuffers {
     pub(super) values: TranslatedValues,
     /// Rows since the last hot-key sample.
     pub(super) rows_since_sample: u32,
+    pub(super) copies: CopyDetector,
 }
 
 /// The data that the steps of a read pass to each other.

@@ -3,13 +3,15 @@
 //! The state of an entity is stored in *pages*, each in a *slot* of the slab allocator. A *tile* is the aggregate of
 //! one slice of time, and a *scan* is a snapshot in progress.
 
-use featuregrid_protocol::ids::ViewId;
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::range::RangeId;
 
 use super::range::RangeState;
 use super::ranges::ShardRanges;
 use super::slab::PageSlab;
-use super::{HotKey, RowCounts, Shard};
+use super::{HotKey, PartitionCopies, RowCounts, Shard};
 use crate::window::WindowResults;
 
 /// Computes the statistics of a shard on demand.
@@ -19,6 +21,7 @@ pub struct ShardStatistics<'s> {
     slab: &'s PageSlab,
     window_results: &'s [WindowResults],
     unmatched_retractions: u64,
+    copies: &'s BTreeMap<SourceId, PartitionCopies>,
 }
 
 impl Shard {
@@ -29,6 +32,7 @@ impl Shard {
             slab: &self.slab,
             window_results: &self.read_buffers.window_results,
             unmatched_retractions: self.scratch.unmatched_retractions,
+            copies: &self.scratch.copies.found,
         }
     }
 }
@@ -101,6 +105,12 @@ impl ShardStatistics<'_> {
     #[must_use]
     pub fn unmatched_retractions(&self) -> u64 {
         self.unmatched_retractions
+    }
+
+    /// The copies of events that were found in different partitions.
+    #[must_use]
+    pub fn copies(&self) -> Vec<PartitionCopies> {
+        self.copies.values().copied().collect()
     }
 
     /// The number of evicted keys, counted once per view.

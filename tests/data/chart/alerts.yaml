@@ -294,6 +294,21 @@ tests:
               summary: "A changed row was missing from an aggregate: this is a bug in featuregrid"
               runbook_url: RUNBOOK.md#featuregridretractionsareunmatched
 
+  - name: FeaturegridEventsCountTwice
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_partition_copies_total{source="a"}', values: '0x10 3x200' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: FeaturegridEventsCountTwice }
+      - eval_time: 20m
+        alertname: FeaturegridEventsCountTwice
+        exp_alerts:
+          - exp_labels: { severity: warning, source: a }
+            exp_annotations:
+              summary: "Source a has copies of events in different partitions"
+              runbook_url: RUNBOOK.md#featuregrideventscounttwice
+      - { eval_time: 200m, alertname: FeaturegridEventsCountTwice }
+
   - name: FeaturegridSinkIsStopped
     interval: 1m
     input_series:

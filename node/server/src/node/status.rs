@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use featuregrid_actors::shard::PartitionCopies;
 use featuregrid_base::clock;
 use featuregrid_object_store::meter::StoreUsage;
-use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 
 use super::Node;
@@ -112,6 +113,8 @@ pub struct NodeStatus {
     /// How many times a replaced or deleted row was not found in the aggregate to subtract it from. Each indicates a
     /// bug.
     pub unmatched_retractions: u64,
+    /// The copies of events that were found in different partitions since the start.
+    pub copies: BTreeMap<SourceId, PartitionCopies>,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
     pub memory: MemoryStatus,
@@ -213,6 +216,11 @@ pub async fn status(node: &Node) -> NodeStatus {
         })
         .collect();
 
+    let mut copies = BTreeMap::new();
+    for found in shards.iter().flat_map(|shard| &shard.copies) {
+        found.add_to(&mut copies);
+    }
+
     let are_partitions_balanced = partitions.iter().all(|partition| partition.position.counters.balanced());
     let are_views_balanced = views.iter().all(|view| view.rows == view.applied + view.duplicate + view.rejected);
     NodeStatus {
@@ -229,6 +237,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         reloaded: shards.iter().map(|shard| shard.reloaded).sum(),
         scanned_evicted: shards.iter().map(|shard| shard.scanned_evicted).sum(),
         unmatched_retractions: shards.iter().map(|shard| shard.unmatched_retractions).sum(),
+        copies,
         merged_tiles: shards.iter().map(|shard| shard.merged_tiles).sum(),
         evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,

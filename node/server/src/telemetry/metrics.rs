@@ -181,6 +181,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) lease_questions: IntCounter,
     pub(crate) merged_tiles: IntCounter,
     pub(crate) unmatched_retractions: IntCounter,
+    pub(crate) partition_copies: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
     pub(crate) reloaded: IntCounter,
     pub(crate) scanned_evicted: IntCounter,
     pub(crate) control_index: IntGauge,
@@ -251,6 +252,7 @@ impl NodeMetrics {
         let dead_letter_entries = registered(registry, &names::DEAD_LETTER_ENTRIES);
         let merged_tiles = registered(registry, &names::MERGED_TILES);
         let unmatched_retractions = registered(registry, &names::UNMATCHED_RETRACTIONS);
+        let partition_copies = family(registry, &names::PARTITION_COPIES, IntCounter::default as fn() -> IntCounter);
         let lease_questions = registered(registry, &names::LEASE_ASKED);
         let unverified_starts = registered(registry, &names::LOG_UNVERIFIED);
         let local_log_deleted = registered(registry, &names::LOCAL_LOG_DELETED);
@@ -288,6 +290,7 @@ impl NodeMetrics {
             lease_questions,
             merged_tiles,
             unmatched_retractions,
+            partition_copies,
             reloaded,
             scanned_evicted,
             epoch: gauge(registry, &names::RANGE_EPOCH),

@@ -344,6 +344,11 @@ pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
     &[],
     "Changed rows whose earlier version was not in a view; above 0, that view is wrong",
 );
+pub const PARTITION_COPIES: MetricDescriptor = counter(
+    "featuregrid_partition_copies_total",
+    &["source"],
+    "Events that counted twice, because a copy with the same `event_id` was in another partition; a lower bound",
+);
 pub const LOG_UNVERIFIED: MetricDescriptor = counter(
     "featuregrid_log_unverified_total",
     &[],
@@ -689,6 +694,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &SCANNED_EVICTED,
     &MERGED_TILES,
     &UNMATCHED_RETRACTIONS,
+    &PARTITION_COPIES,
     &CONTROL_INDEX,
     &STORE_REQUESTS,
     &STORE_BYTES,

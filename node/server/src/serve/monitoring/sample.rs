@@ -115,6 +115,11 @@ impl SampledMetrics {
             }
         }
 
+        for (id, source) in plan.sources.followed().filter(|(_, source)| !source.has_segments()) {
+            let copies = state.copies.get(&id).map_or(0, |copies| copies.count);
+            raise(&of(&self.partition_copies, &names::PARTITION_COPIES, &[&source.name]), copies);
+        }
+
         let now = clock::wall();
         for view in plan.views.iter().filter(|view| view.table.is_none()) {
             // The newest event time of the source, or `Timestamp::MIN` if it has no events.

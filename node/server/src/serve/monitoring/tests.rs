@@ -256,7 +256,8 @@ async fn running_node_exports_every_metric() {
             || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name, names::SCANNED_EVICTED.name]
                 .contains(&name.name)
             || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name, names::MEMORY_NEEDED.name].contains(&name.name)
-            || [names::UNMATCHED_RETRACTIONS.name, names::LOCAL_LOG_DELETED.name].contains(&name.name)
+            || [names::UNMATCHED_RETRACTIONS.name, names::LOCAL_LOG_DELETED.name, names::PARTITION_COPIES.name]
+                .contains(&name.name)
             || [names::RECOVERY_RECORDS.name, names::MOVE_PAUSE.name, names::EFFECTS_REFUSED.name].contains(&name.name);
         if (sum(&samples, &family, &[]) > 0.0) == quiet {
             unexpected.push(name.name);

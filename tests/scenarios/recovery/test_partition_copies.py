@@ -1,0 +1,42 @@
+"""Copies of an event in different partitions count twice, and are reported."""
+
+import json
+
+import pytest
+from confluent_kafka.admin import NewPartitions
+
+from kafka_topics import Topic, millis
+from servers import until
+
+DEFINITIONS = """project: shop
+entities: { user: { join_keys: [user] } }
+sources:
+  payments: { kafka: { topic: payments }, format: json, fields: { user: user, id: id }, event_timestamp: ts, event_id: id }
+feature_views:
+  paid:
+    entity: user
+    source: payments
+    features: { n: { count: true, window: 1d }, ids: { distinct_count: id, window: 1d } }
+"""
+
+
+@pytest.mark.quick
+def test_retry_after_added_partitions_is_reported(servers, kafka):
+    topic = Topic(kafka, 1, name="payments")
+    file = servers.write("definitions.yaml", DEFINITIONS)
+    node = servers.node("--definitions", file, "--brokers", kafka.address, "--ranges", 2).ready()
+    events = [json.dumps({"id": f"e{number}", "user": "u1", "ts": millis(-1)}) for number in range(20)]
+
+    def send(partition, records):
+        topic.produce(events, partition=partition)
+        until("the node has read them", lambda: node.total("records") == records)
+        return node.json("get", "paid", "user=u1")[0]["features"]
+
+    assert send(0, 20) == send(0, 40) == {"n": 20, "ids": 20} and node.status()["warnings"] == []
+    admin = topic.admin()
+    admin.create_partitions([NewPartitions(topic.name, 2)])[topic.name].result()
+    until("the node knows the partition", lambda: len(node.status()["partitions"]) == 2)
+    assert send(1, 60) == {"n": 40, "ids": 20}
+    [warning] = node.status()["warnings"]
+    assert "partition 0 offset" in warning and "partition 1 offset" in warning and "same record key" in warning
+    assert 0 < node.metric("featuregrid_partition_copies_total") <= 20

@@ -57,7 +57,7 @@ struct EraseOptions {
     dry_run: bool,
     #[command(flatten)]
     confirm: ConfirmArguments,
-    /// How long to wait until no read returns the keys.
+    /// How long to wait until no read returns the keys, including the wait for a running backfill.
     #[arg(long, value_parser = duration, default_value = "2m")]
     timeout: Duration,
 }

@@ -73,10 +73,10 @@ def test_unknown_or_already_erased_key_changes_nothing(shop):
         assert shop.node.digest() == digest
 
 
-def test_running_backfill_refuses_it(shop):
+def test_backfill_that_outlasts_the_timeout_refuses_it(shop):
     shop.fill(2_000)
     shop.node.command("apply", shop.file, "--rebuild", "spend", "--detach")
-    assert_refused(shop, ["user_id=u1"], "backfill.*(wait|--cancel)")
+    assert_refused(shop, ["user_id=u1", "--timeout", "2s"], "backfill.*longer timeout")
     shop.node.command("apply", "--cancel")
     shop.erase("u1")
     shop.assert_not_found("u1")

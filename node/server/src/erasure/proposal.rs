@@ -23,7 +23,7 @@ use featuregrid_protocol::position::OffsetVector;
 use tokio::time::timeout_at;
 
 use super::ErasureService;
-use super::checks::check_keys;
+use super::checks::{after_requested_backfill, check_keys};
 use super::unread::ErasedLogs;
 use crate::cluster::ownership::ApplyError;
 use crate::services::NodeServices;
@@ -92,7 +92,7 @@ async fn activate(
 
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
-        let plan = after_repairs(services, deadline).await?;
+        let plan = after_backfills(services, deadline).await?;
         let error = match attempt(erasures, &plan, &check_keys(&plan, keys)?.keys, &logs, deadline).await {
             Ok(index) => return Ok(index),
             // The entry may still be activated, so the loaders stay held.
@@ -106,12 +106,12 @@ async fn activate(
     }
 }
 
-/// Waits until no repair (an automatic backfill of lookups) is running, because the erasure's entry would cancel it.
-/// Returns the plan then in force.
-async fn after_repairs(services: &NodeServices, deadline: Instant) -> Result<Arc<Plan>, ClassifiedError> {
+/// Waits until no backfill is running, because the erasure's entry would cancel it. Returns the plan then in force.
+async fn after_backfills(services: &NodeServices, deadline: Instant) -> Result<Arc<Plan>, ClassifiedError> {
     loop {
-        let plan = services.plans.latest();
-        if !plan.backfill().is_some_and(|backfill| backfill.is_repair()) {
+        let plan = after_requested_backfill(services, deadline).await?;
+        // Any other backfill is a repair, which the cluster has started to correct lookups.
+        if plan.backfill().is_none() {
             return Ok(plan);
         }
         timeout_at(deadline.into(), services.plans.wait_for_change(&plan)).await.map_err(|_| {
@@ -170,9 +170,10 @@ async fn await_ingest(services: &NodeServices, ends: &OffsetVector, deadline: In
             "a partition is halted before its end; see `featuregrid status`, or run `featuregrid upgrade`, after which an erasure skips it",
         ),
         true => ClassifiedError::refused("a partition is halted before its end; see `featuregrid status`"),
-        false => ClassifiedError::unavailable(
-            "the cluster has not read its logs to the end; see `featuregrid status`, or use a longer timeout",
-        ),
+        false => ClassifiedError::unavailable(format!(
+            "{}; see `featuregrid status`, or use a longer timeout",
+            services.describe_lag(ends)
+        )),
     })
 }
 

@@ -12,7 +12,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use tokio::time::timeout_at;
 
-use super::checks::{check_keys, require_level};
+use super::checks::{after_requested_backfill, check_keys, require_level};
 use super::proposal::{erase_once, has_broken_hold};
 use super::unread::ErasedLogs;
 use super::{ErasureService, unknown_keys};
@@ -43,7 +43,9 @@ impl ErasureService {
         deadline: Instant,
     ) -> Result<PreparedErasure, ClassifiedError> {
         require_level(&self.services)?;
-        let plan = self.services.plans.latest();
+        // A mistake is reported before the wait, but the backfill may also change the join keys.
+        check_keys(&self.services.plans.latest(), &requested)?;
+        let plan = after_requested_backfill(&self.services, deadline).await?;
         let checked = check_keys(&plan, &requested)?;
         let join_keys = checked.join_keys();
 

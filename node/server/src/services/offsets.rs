@@ -124,6 +124,25 @@ impl NodeServices {
         self.recovery.failure.get().is_none() && !self.is_behind(offsets).await
     }
 
+    /// Explains why [`Self::reaches`] has not reached `offsets` in time.
+    #[must_use]
+    pub fn describe_lag(&self, offsets: &OffsetVector) -> String {
+        let plan = self.plans.latest();
+        let applied = self.visible.offsets();
+        let reached = |partition| applied.get(partition).max(self.progress.start_offset(partition));
+        let behind = offsets.0.iter().filter(|(partition, end)| reached(**partition) < **end);
+        let sources = behind.filter_map(|(partition, _)| plan.source(partition.source()));
+        // A derived source is behind whenever its parent is, so the parent is the better explanation.
+        let Some(source) = sources.min_by_key(|source| source.is_derived()) else {
+            return "the cluster has not read its logs to the end".to_owned();
+        };
+
+        let waits = source.derived().into_iter().flat_map(|derived| &derived.lookups).map(|lookup| lookup.wait);
+        let cause =
+            waits.filter(|wait| wait.0 > 0).max().map(|wait| format!(", whose lookups wait {wait} after a miss"));
+        format!("the cluster has not read to the end of `{}`{}", source.name, cause.unwrap_or_default())
+    }
+
     /// Resolves when a partition has halted in which some range has not reached `offsets`.
     async fn halts_before(&self, offsets: &OffsetVector) {
         loop {

@@ -40,6 +40,14 @@ impl KeyFile {
             .map_err(|_| anyhow!("{shown}: the file is damaged; export it again"))??;
         ensure!(!file.keys.is_empty(), "{shown} has no keys; write one in each row, below the name of their join key");
 
+        let columns = BTreeSet::from_iter(file.keys.iter().map(|key| key.join_key.as_str()));
+        if columns.len() > 1 {
+            let names = Vec::from_iter(columns).join("` and `");
+            file.warnings.push(format!(
+                "{shown}: each value of `{names}` is a key of its own, with all its events; remove the columns that are not meant"
+            ));
+        }
+
         let padded = file.keys.iter().filter(|key| key.value.trim() != key.value).count();
         if padded > 0 {
             file.warnings.push(format!("{shown}: outer spaces count as part of the key in {padded} of the values"));

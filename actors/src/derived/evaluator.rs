@@ -254,6 +254,17 @@ impl LookupEvaluator {
         self.lookups[lookup].view.as_ref().map(|view| &view.selection)
     }
 
+    /// An upper bound of the memory that the texts, lists and vectors among the looked-up values of one event take.
+    #[must_use]
+    pub fn answer_bytes_max(&self) -> usize {
+        let reads = self.readable.reads();
+        let selections = self.lookups().filter_map(|lookup| self.selection(lookup));
+        let of_result = |view, result| {
+            reads.variable_bytes_max(view, result) + reads.readable(view).result_type(result).vector_bytes()
+        };
+        selections.flat_map(|selection| selection.results.iter().map(|result| of_result(selection.view, *result))).sum()
+    }
+
     /// Starts the lookups of an accepted event, which has the fields of the source or of its parent.
     #[must_use]
     pub fn begin(&self, event: &ParsedRecord<'_>) -> EventLookups {

@@ -147,8 +147,14 @@ impl EventLookups {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let texts = self.fields.iter().map(|field| if let DecodedField::Text(text) = field { text.len() } else { 0 });
-        let values = self.inputs.iter().map(|input| size_of_val(input) + input.known.value.bytes());
-        size_of::<Self>() + size_of_val(&*self.fields) + texts.chain(values).sum::<usize>()
+        let fixed = size_of::<Self>() + size_of_val(&*self.fields) + size_of_val(&*self.inputs);
+        fixed + texts.sum::<usize>() + self.answer_bytes()
+    }
+
+    /// The part of [`Self::bytes`] in the looked-up values.
+    #[must_use]
+    pub fn answer_bytes(&self) -> usize {
+        self.inputs.iter().map(|input| input.known.value.bytes()).sum()
     }
 
     #[must_use]

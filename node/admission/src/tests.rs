@@ -57,7 +57,7 @@ async fn read_that_outgrows_the_free_memory_waits_and_lets_small_ones_pass() {
         let ticket = admission.ticket(ReadClass::Client, HOUR);
         let attempt = || async {
             attempts.set(attempts.get() + 1);
-            ticket.reserve(100, ReplySize { fixed: 24, variable_max: MIB - 24 })?;
+            ticket.reserve(100, ReplySize { fixed: 24, variable_max: MIB - 24, list_max: 0 })?;
             AnswerCharge::new(Some(ticket.clone())).raise_to(bytes).then_some(()).ok_or(ReadRefusal::Memory)
         };
         ticket.run(attempt).await

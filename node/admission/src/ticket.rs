@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::AnswerMeter;
+use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
 use parking_lot::Mutex;
 
 use crate::limits::{ReadClass, SMALL_REPLY_BYTES};
@@ -32,6 +33,17 @@ pub struct ReplySize {
     pub fixed: usize,
     /// An upper bound on the additional bytes of texts and lists.
     pub variable_max: usize,
+    /// An upper bound on the bytes that count towards [`REPLY_VECTOR_BYTES_MAX`].
+    pub list_max: usize,
+}
+
+impl ReplySize {
+    /// The number of such entities whose reply has at most `bytes`, and also keeps the limit on vectors and lists.
+    #[must_use]
+    pub fn fitting_rows(self, bytes: usize) -> usize {
+        let by_memory = bytes / (self.fixed + self.variable_max).max(1);
+        by_memory.min(REPLY_VECTOR_BYTES_MAX / self.list_max.max(1))
+    }
 }
 
 #[derive(Debug)]
@@ -159,7 +171,7 @@ impl ReadTicket {
     /// How many entities a client should request, after its reply has turned out too large.
     fn fitting_rows(&self) -> usize {
         let TicketState { rows, size, .. } = *self.state.lock();
-        let estimate = self.admission.limits.reply_bytes / (size.fixed + size.variable_max).max(1);
+        let estimate = size.fitting_rows(self.admission.limits.reply_bytes);
         // `size` ignores numbers wider than 64 bits, so the estimate may wrongly suggest that all rows fit.
         if estimate < rows { estimate } else { rows / 4 }
     }

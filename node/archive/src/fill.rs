@@ -18,6 +18,7 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::derived::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::SourcePlan;
 use tokio::runtime::Handle;
@@ -29,6 +30,8 @@ use featuregrid_files::stored::DamagedObject;
 /// One block per sequence stays in memory. If these hold more records than this when a new sequence begins, all are
 /// closed.
 const OPEN_RECORDS_MAX: usize = 1 << 20;
+/// The size of the lookups at which a block is divided, about eight times that of a typical block.
+const BLOCK_BYTES_MAX: usize = 4 << 20;
 
 /// Storage for lookup blocks. The methods block the calling thread.
 pub trait BlockStore: Send + Sync {
@@ -116,25 +119,29 @@ pub struct FilledLookups {
     /// The sequences that were opened before. The memory limit is checked only when a sequence first appears.
     /// Otherwise, input that alternates between sequences could close and reload their blocks over and over.
     seen: BTreeSet<RecordSequence>,
+    /// The format level that the readers of new blocks support.
+    pub level: FormatLevel,
 }
 
 #[derive(Clone)]
 struct OpenBlock {
     place: BlockPlace,
     block: LookupBlock,
+    bytes: usize,
     has_changed: bool,
 }
 
 impl FilledLookups {
     #[must_use]
     pub fn new(index: FillIndex, blocks: Arc<dyn BlockStore>) -> Self {
-        Self { index, blocks, open: BTreeMap::new(), seen: BTreeSet::new() }
+        Self { index, blocks, open: BTreeMap::new(), seen: BTreeSet::new(), level: FormatLevel::NEWEST }
     }
 
     /// Passes the filled lookups of the record at `offset` to the decoder. If there are none, the decoder uses the
     /// lookups stored in the record itself.
     pub fn prepare(&mut self, decoder: &mut RecordDecoder, offset: Offset) -> Result<(), PastError> {
-        let (place, offset_in_block) = BlockPlace::of(decoder.source_plan(), decoder.partition(), offset);
+        let (whole, offset_in_block) = BlockPlace::of(decoder.source_plan(), decoder.partition(), offset);
+        let place = self.index.place_of(whole, offset_in_block);
         decoder.set_filled_lookups(self.open(place)?.block.0.get(&offset_in_block).map(Vec::as_slice));
         Ok(())
     }
@@ -146,11 +153,28 @@ impl FilledLookups {
         offset: Offset,
         lookups: Vec<u8>,
     ) -> Result<(), PastError> {
-        let (place, offset_in_block) = BlockPlace::of(source, partition, offset);
+        let (whole, offset_in_block) = BlockPlace::of(source, partition, offset);
+        let place = self.index.place_of(whole, offset_in_block);
         let open = self.open(place)?;
-        open.block.0.insert(offset_in_block, lookups);
+        open.bytes += lookups.len();
+        open.bytes -= open.block.0.insert(offset_in_block, lookups).map_or(0, |replaced| replaced.len());
         open.has_changed = true;
+
+        if open.bytes > BLOCK_BYTES_MAX && !place.is_part() && self.level >= FormatLevel::DIVIDED_BLOCKS {
+            self.divide(place)?;
+        }
         Ok(())
+    }
+
+    /// Replaces the open block at `whole` by its parts.
+    fn divide(&mut self, whole: BlockPlace) -> Result<(), PastError> {
+        let entries = self.open.remove(&whole.sequence).into_iter().flat_map(|open| open.block.0);
+        let mut parts = BTreeMap::<BlockPlace, LookupBlock>::new();
+        for (offset, lookups) in entries {
+            parts.entry(whole.part(offset)).or_default().0.insert(offset, lookups);
+        }
+        self.index.blocks.remove(&whole);
+        parts.into_iter().try_for_each(|(place, block)| self.store(place, &block))
     }
 
     /// Stores the blocks that have changed.
@@ -188,7 +212,8 @@ impl FilledLookups {
                     Some(id) => self.blocks.get(*id)?,
                     None => LookupBlock::default(),
                 };
-                closed.insert(OpenBlock { place, block, has_changed: false })
+                let bytes = block.0.values().map(Vec::len).sum();
+                closed.insert(OpenBlock { place, block, bytes, has_changed: false })
             }
         })
     }
@@ -199,12 +224,14 @@ impl FilledLookups {
 
     /// Stores a block and adds it to the index, if it has changed.
     fn close(&mut self, open: &OpenBlock) -> Result<(), PastError> {
-        if open.has_changed {
-            let encoded = open.block.encode_at(open.place).map_err(ClassifiedError::internal)?;
-            let id = BlockId::of(&encoded);
-            self.blocks.put(id, encoded)?;
-            self.index.blocks.insert(open.place, id);
-        }
+        if open.has_changed { self.store(open.place, &open.block) } else { Ok(()) }
+    }
+
+    fn store(&mut self, place: BlockPlace, block: &LookupBlock) -> Result<(), PastError> {
+        let encoded = block.encode_at(place).map_err(ClassifiedError::internal)?;
+        let id = BlockId::of(&encoded);
+        self.blocks.put(id, encoded)?;
+        self.index.blocks.insert(place, id);
         Ok(())
     }
 }

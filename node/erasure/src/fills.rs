@@ -28,9 +28,8 @@ pub(crate) struct SourceFills<'a> {
     places: BTreeMap<BlockId, BlockPlace>,
     /// The blocks of the current fill, which is the one that backfills read.
     in_force: BTreeSet<BlockId>,
-    /// The place whose blocks are loaded in `open`.
-    open_place: Option<BlockPlace>,
-    open: BTreeMap<BlockId, LookupBlock>,
+    /// The loaded blocks of one whole place and of one of its parts, because only some fills may have divided it.
+    open: BTreeMap<BlockPlace, BTreeMap<BlockId, LookupBlock>>,
     /// The entries that were passed to `mark_found`, and are still stored.
     found: BTreeMap<BlockId, BTreeSet<Offset>>,
 }
@@ -52,7 +51,6 @@ impl<'a> SourceFills<'a> {
             source: source.to_owned(),
             places: BTreeMap::new(),
             in_force: BTreeSet::new(),
-            open_place: None,
             open: BTreeMap::new(),
             found: BTreeMap::new(),
         }
@@ -91,13 +89,16 @@ impl<'a> SourceFills<'a> {
     /// The entries of all fills for one record. Only the blocks of one place are cached, so calls should be in offset
     /// order.
     pub(crate) fn entries(&mut self, sequence: RecordSequence, offset: Offset) -> anyhow::Result<Vec<FillEntry>> {
-        let (place, offset_in_block) = BlockPlace::in_sequence(sequence, offset);
-        if self.open_place != Some(place) {
-            self.open = self.load(place)?;
-            self.open_place = Some(place);
+        let (whole, offset_in_block) = BlockPlace::in_sequence(sequence, offset);
+        let places = [whole, whole.part(offset_in_block)];
+        self.open.retain(|place, _| places.contains(place));
+        for place in places {
+            if !self.open.contains_key(&place) {
+                self.open.insert(place, self.load(place)?);
+            }
         }
 
-        let entries = self.open.iter().filter_map(|(&block, entries)| {
+        let entries = self.open.values().flatten().filter_map(|(&block, entries)| {
             let lookups = entries.0.get(&offset_in_block)?.clone();
             Some(FillEntry { block, offset: offset_in_block, is_in_force: self.in_force.contains(&block), lookups })
         });
@@ -123,7 +124,7 @@ impl<'a> SourceFills<'a> {
     pub(crate) fn erase_found(&mut self) -> anyhow::Result<()> {
         for (id, offsets) in std::mem::take(&mut self.found) {
             // The cached blocks become outdated.
-            self.open_place = None;
+            self.open.clear();
             self.store.update(&self.key(id), |bytes| {
                 let mut block = LookupBlock::decode(id, &bytes)?;
                 block.0.extend(offsets.iter().map(|offset| (*offset, Vec::new())));

@@ -42,7 +42,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-pub(crate) use self::answer_size::{answer_size, variable_bytes_max};
+pub(crate) use self::answer_size::answer_size;
 pub use self::answers::ReadAnswers;
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};

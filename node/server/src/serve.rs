@@ -60,6 +60,7 @@ use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SER
 use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
 use featuregrid_protocol::wire::v1::tables_server::TablesServer;
 use featuregrid_protocol::wire::{DESCRIPTORS, GET_FEATURES};
+pub use import::BACKFILL_IS_RUNNING;
 pub use push_outcome::PushOutcome;
 pub use security::PortSecurity;
 use service::FeatureGridService;
@@ -121,7 +122,7 @@ impl GrpcServer {
             .add_service(TablesServer::new(tables::TableService(Arc::clone(&node))))
             .add_service(SinksServer::new(sinks::SinkService(Arc::clone(&node))))
             .add_service(
-                AdminServer::new(AdminService::new(Arc::clone(&node)))
+                AdminServer::new(AdminService::new(Arc::clone(&node), security.access.clone()))
                     .max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             )
             .add_service(
@@ -136,7 +137,8 @@ impl GrpcServer {
 
         // The read handler is both a route and a shortcut, which the port uses if reads need no layer of the routes.
         let read = read::handler(Arc::clone(&node));
-        let routes = routes.prepare().into_axum_router().route(GET_FEATURES, read_route(Arc::clone(&read)));
+        let routes =
+            push::limit_memory(routes.prepare().into_axum_router()).route(GET_FEATURES, read_route(Arc::clone(&read)));
         let routes = security.guard(ClientApi::Grpc, routes, CallRefusal::as_grpc);
         let listening = security.serve_reads(ClientApi::Grpc, bound, routes.clone(), GET_FEATURES, read, &node);
         tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Grpc).is_some(), "listening");

@@ -2,7 +2,9 @@
 //! view with which a derived source enriches an event. Readers use a fill's values instead of the values stored in the
 //! records (`docs/internals/protocols.md`, section L, rule R12).
 //!
-//! A fill stores *blocks* and one *index*. A block holds the values of a fixed interval of records, its *place*.
+//! A fill stores *blocks* and one *index*. A block holds the values of a fixed interval of records, its *place*. A
+//! block with long values is divided into *parts*. Each is a block with its own place, and keeps the offsets that its
+//! records had in the whole block.
 //!
 //! ```text
 //! index   all blocks that are in force after one fill, including those of earlier fills
@@ -31,6 +33,10 @@ use crate::varint::{ByteReader, CorruptState, put};
 
 /// The offsets that one block covers: about half a megabyte of typical lookups. A repair rewrites whole blocks.
 const BLOCK_OFFSETS: Offset = 1 << 14;
+/// The parts into which a large block is divided.
+const BLOCK_PARTS: u64 = 16;
+/// The place of a part has this bit in its number.
+const PART_BIT: u64 = 1 << 63;
 /// The magic number of a skippable frame of zstd.
 const PLACE_FRAME: [u8; 4] = [0x5d, 0x2a, 0x4d, 0x18];
 
@@ -70,6 +76,18 @@ impl BlockPlace {
         (Self { sequence, number: offset / BLOCK_OFFSETS }, offset % BLOCK_OFFSETS)
     }
 
+    /// The part of this block that has the record at `offset_in_block`, if the block is divided.
+    #[must_use]
+    pub fn part(self, offset_in_block: Offset) -> Self {
+        let part = offset_in_block / (BLOCK_OFFSETS / BLOCK_PARTS);
+        Self { number: PART_BIT | (self.number * BLOCK_PARTS + part), ..self }
+    }
+
+    #[must_use]
+    pub fn is_part(self) -> bool {
+        self.number & PART_BIT != 0
+    }
+
     /// Reads the place that [`LookupBlock::encode_at`] wrote into a stored block.
     #[must_use]
     pub fn of_block(stored: &[u8]) -> Option<Self> {
@@ -106,6 +124,15 @@ pub struct FillIndex {
     /// The number of events whose values the fill changed, although they were neither marked nor newly imported.
     pub corrected: u64,
     pub warnings: Vec<String>,
+}
+
+impl FillIndex {
+    /// The place that has a record of the block `whole`: that block itself, or one of its parts.
+    #[must_use]
+    pub fn place_of(&self, whole: BlockPlace, offset_in_block: Offset) -> BlockPlace {
+        let is_divided = self.blocks.range(whole.part(0)..=whole.part(BLOCK_OFFSETS - 1)).next().is_some();
+        if is_divided { whole.part(offset_in_block) } else { whole }
+    }
 }
 
 impl StoredRecord for FillIndex {

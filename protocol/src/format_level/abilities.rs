@@ -127,6 +127,10 @@ impl FormatLevel {
     pub const SOURCE_CHANGES: Self = Self::FIVE;
     /// A request for the pages of a range names the definitions that they must follow.
     pub const INDEXED_PAGES: Self = Self::FIVE;
+    /// A fill divides a large block of lookups into parts.
+    pub const DIVIDED_BLOCKS: Self = Self::FIVE;
+    /// An event's `split` can have any number of parts.
+    pub const LONG_SPLITS: Self = Self::UNDECIDED_FILTERS;
     /// The object store records which dead letters were replayed.
     pub const STORED_REPLAYS: Self = Self::FIVE;
 }

@@ -5,14 +5,13 @@ import re
 import time
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import grpc
 import pytest
 
 from clusters import Cluster, balanced
 from kafka_topics import Topic
-from raw_reads import entities, reader, unfetched_read
+from raw_reads import entities, peak_mib, reader, unfetched_read
 from servers import PUSH, WAIT, until
 
 TEXTS = [f"t{number}" for number in range(15)]
@@ -28,12 +27,6 @@ def start(servers, types, rows):
     node = servers.node("--definitions", definitions, "--ranges", 2, "--memory-limit", "256MiB", env=env).ready()
     node.command("tables", "sync", "t", *WAIT)
     return node
-
-
-def peak_mib(node):
-    """Without the pages of the program's file."""
-    status = dict(re.findall(r"(\w+):\s+(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()))
-    return (int(status["VmHWM"]) - int(status["RssFile"])) >> 10
 
 
 @pytest.mark.quick

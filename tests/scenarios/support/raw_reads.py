@@ -1,10 +1,12 @@
 """Reads without the retries of a client: single ones, storms, and those whose reply is never fetched."""
 
+import re
 import socket
 import struct
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import grpc
 
@@ -107,3 +109,9 @@ def burst(address, calls, **fields):
             received.read(int.from_bytes(prefix[:3]))
             ended += prefix[3] == HEADERS and prefix[4] & END_STREAM
     return ended
+
+
+def peak_mib(node):
+    """Without the pages of the program's file."""
+    status = dict(re.findall(r"(\w+):\s+(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()))
+    return (int(status["VmHWM"]) - int(status["RssFile"])) >> 10

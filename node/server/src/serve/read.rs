@@ -90,7 +90,7 @@ impl ReadAttempt<'_> {
     async fn run(&self) -> Result<Vec<u8>, Status> {
         let resolved = &self.layout.resolved;
         let rows = self.rows();
-        resolved.check_vectors(rows).map_err(Status::invalid_argument)?;
+        resolved.check_vectors(rows, self.options().width()).map_err(Status::invalid_argument)?;
         if rows > READ_ENTITIES_MAX {
             let message = format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it");
             return Err(Status::invalid_argument(message));
@@ -131,7 +131,10 @@ impl ReadAttempt<'_> {
         let Self { node, plan, layout, .. } = *self;
         // The size of texts and lists is known only now, so their memory is reserved separately.
         let variable_bytes = layout.resolved.variable_bytes(answers);
-        layout.resolved.check_lists(answers, variable_bytes).map_err(Status::invalid_argument)?;
+        layout
+            .resolved
+            .check_lists(answers, variable_bytes, self.options().width())
+            .map_err(Status::invalid_argument)?;
         self.ticket.reserve_variable(variable_bytes)?;
 
         // Feed the statistics of feature health and of usage.

@@ -5,6 +5,7 @@
 //! *result* is one output column of a view.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_access::CallerIdentity;
@@ -12,15 +13,18 @@ use featuregrid_actors::joins::{JoinedRead, PreparedRead};
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_admission::ReplySize;
 use featuregrid_protocol::expression::{ResultType, ValueType};
-use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
+use featuregrid_protocol::limits::{READ_ENTITIES_MAX, REPLY_VECTOR_BYTES_MAX};
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::request;
 use featuregrid_protocol::value::{CompactValue, Value};
 
 use super::requested::RequestedResults;
 use crate::node::Node;
-use crate::routing::{answer_size, variable_bytes_max};
+use crate::routing::answer_size;
 use crate::usage::RecentReaders;
+
+/// The limit of one reply on a node with the least memory, which is also the most that clients accept.
+const REPLY_BYTES_ON_ANY_NODE: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(super) struct ResolvedRead {
@@ -49,6 +53,8 @@ pub(super) struct ResolvedRead {
     vector_bytes: usize,
     /// The maximum size of the texts and lists of one entity.
     variable_bytes_max: usize,
+    /// The part of that in the lists that count towards [`REPLY_VECTOR_BYTES_MAX`].
+    list_bytes_max: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +75,7 @@ impl ReplyColumn {
     fn new(plan: &Plan, view: usize, result: usize, place: usize) -> Self {
         let result_type = plan.reads().readable(view).result_type(result);
         let is_bounded_list = matches!(result_type, ResultType::List(list) if list.needs_level_four());
-        let is_variable = variable_bytes_max(plan, view, result) > 0;
+        let is_variable = plan.reads().variable_bytes_max(view, result) > 0;
         Self { view, result, place, is_variable, is_bounded_list }
     }
 }
@@ -111,13 +117,15 @@ impl ResolvedRead {
         let second_round =
             joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
         let type_of = |column: &ReplyColumn| plan.reads().readable(column.view).result_type(column.result);
+        let bytes_max = |column: &ReplyColumn| plan.reads().variable_bytes_max(column.view, column.result);
         let results = columns.iter().map(|&ReplyColumn { view, result, .. }| ServiceResult { view, result });
         let needed = results.flat_map(|result| request::needed_values(plan, result));
         Self {
             needed_request_values: needed.map(|value| value.name.clone()).collect(),
             answers: answer_size(plan, selections().chain(second_round)),
             vector_bytes: columns.iter().map(|column| type_of(column).vector_bytes()).sum(),
-            variable_bytes_max: columns.iter().map(|column| variable_bytes_max(plan, column.view, column.result)).sum(),
+            variable_bytes_max: columns.iter().map(bytes_max).sum(),
+            list_bytes_max: columns.iter().filter(|column| column.is_bounded_list).map(bytes_max).sum(),
             has_timestamps: columns.iter().any(|column| type_of(column).item() == ValueType::Timestamp),
             has_join_keys: read.direct.iter().any(|selection| !plan.views[selection.view].keys.is_empty()),
             has_keyless_view: read.direct.iter().any(|selection| plan.views[selection.view].keys.is_empty()),
@@ -154,13 +162,13 @@ impl ResolvedRead {
     }
 
     /// Refuses a read whose reply could have too many vectors.
-    pub(super) fn check_vectors(&self, rows: usize) -> Result<(), String> {
+    pub(super) fn check_vectors(&self, rows: usize, width: EncodedWidth) -> Result<(), String> {
         if self.vector_bytes.saturating_mul(rows) <= REPLY_VECTOR_BYTES_MAX {
             return Ok(());
         }
 
         let limit = REPLY_VECTOR_BYTES_MAX >> 20;
-        let fitting = REPLY_VECTOR_BYTES_MAX / self.vector_bytes;
+        let fitting = self.size(width).fitting_rows(REPLY_BYTES_ON_ANY_NODE).clamp(1, READ_ENTITIES_MAX);
         Err(format!(
             "the vectors of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"
         ))
@@ -168,7 +176,12 @@ impl ResolvedRead {
 
     /// Refuses a reply whose lists are too large. Lists and vectors share one limit. Actual lengths are used, since
     /// most lists are far below their maximum.
-    pub(super) fn check_lists(&self, answers: AnswerColumns<'_>, variable_bytes: usize) -> Result<(), String> {
+    pub(super) fn check_lists(
+        &self,
+        answers: AnswerColumns<'_>,
+        variable_bytes: usize,
+        width: EncodedWidth,
+    ) -> Result<(), String> {
         let rows = answers.rows();
         let mut bytes = self.vector_bytes * rows;
         // Most replies need no counting. `variable_bytes`, the memory that the texts and lists of the answers take, is
@@ -189,7 +202,10 @@ impl ResolvedRead {
         }
 
         let limit = REPLY_VECTOR_BYTES_MAX >> 20;
-        let fitting = REPLY_VECTOR_BYTES_MAX / bytes.div_ceil(rows);
+        // The advice must hold for any of these entities, and for the memory of the reply too.
+        let largest = (0..rows).map(|row| self.variable_bytes_of(answers, row..row + 1)).max().unwrap_or(0);
+        let size = ReplySize { variable_max: largest, list_max: self.vector_bytes + largest, ..self.size(width) };
+        let fitting = size.fitting_rows(REPLY_BYTES_ON_ANY_NODE).max(1);
         Err(format!("the lists of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"))
     }
 
@@ -200,14 +216,20 @@ impl ResolvedRead {
         ReplySize {
             fixed: encoded.max(self.answers.fixed),
             variable_max: self.variable_bytes_max.max(self.answers.variable_max),
+            list_max: self.vector_bytes + self.list_bytes_max,
         }
     }
 
     /// The total size of the texts and lists in the reply.
     pub(super) fn variable_bytes(&self, answers: AnswerColumns<'_>) -> usize {
+        self.variable_bytes_of(answers, 0..answers.rows())
+    }
+
+    fn variable_bytes_of(&self, answers: AnswerColumns<'_>, rows: Range<usize>) -> usize {
         let columns = self.columns.iter().filter(|column| column.is_variable);
-        let values = columns
-            .flat_map(|column| answers.of_view(column.view).iter().map(|row| row.readings.at(column.place).value));
+        let values = columns.flat_map(|column| {
+            answers.of_view(column.view)[rows.clone()].iter().map(|row| row.readings.at(column.place).value)
+        });
         values.map(|value| if let CompactValue::Large(large) = value { large.variable_bytes() } else { 0 }).sum()
     }
 

@@ -178,15 +178,15 @@ async fn send(
             Err(status) => status,
         };
 
-        match rate_limit_pause(&status) {
+        match requested_pause(&status) {
             Some(pause) if pause <= BATCH_DEADLINE => tokio::time::sleep(pause).await,
             _ => return Err(status),
         }
     }
 }
 
-/// The pause that a rejection by the rate limit asks for. `None` for any other error.
-fn rate_limit_pause(status: &Status) -> Option<Duration> {
+/// The pause that the rate limit, or a node without memory for the batch, asks for. `None` for any other error.
+fn requested_pause(status: &Status) -> Option<Duration> {
     let seconds = status.metadata().get("retry-after")?.to_str().ok()?;
     seconds.parse().ok().map(Duration::from_secs)
 }

@@ -28,7 +28,7 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::pass::BATCH_BYTES_MIN;
+use super::pass::{BATCH_BYTES_MIN, BatchEnd};
 use super::{LookupSources, PreparedLookups};
 use crate::events::{self, EventInput, EventSink, EventTotals, histories, replaced_tables};
 use crate::spill::TemporaryFile;
@@ -100,14 +100,19 @@ impl<'a> PastAnswers<'a> {
     }
 
     /// Answers all lookups of a batch of events.
-    pub(super) fn complete(&mut self, evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> anyhow::Result<()> {
+    pub(super) fn complete(
+        &mut self,
+        evaluator: &LookupEvaluator,
+        events: &mut [EventLookups],
+        end: BatchEnd,
+    ) -> anyhow::Result<()> {
         let Some(oldest) = events.iter().map(EventLookups::time).min() else { return Ok(()) };
         let decoded = match self.decoded.take() {
             Some(decoded) if decoded.has_all_keys && decoded.facts.from <= oldest => decoded,
             // The decoded rows do not cover this batch. Decode everything now, because with unordered events each batch
             // could otherwise need another decoding.
             Some(_) => self.decode(evaluator.readable(), Timestamp::MIN, None)?,
-            None => self.decode(evaluator.readable(), oldest - MARGIN, only_keys(evaluator, events))?,
+            None => self.decode(evaluator.readable(), oldest - MARGIN, only_keys(evaluator, events, end))?,
         };
         let DecodedSources { rows, facts, .. } = &*self.decoded.insert(decoded);
 
@@ -341,10 +346,11 @@ fn queries_of(evaluator: &LookupEvaluator, reads: &[PastRead]) -> TrainingQuerie
 }
 
 /// A filter that limits decoding to the keys that this batch reads. There is none if further keys may be needed, by a
-/// second round or by another batch. A very small batch must be the last one, which is the usual case in a repair.
-fn only_keys(evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> Option<KeyFilter> {
+/// second round or by another batch. One small batch is the usual case in a repair.
+fn only_keys(evaluator: &LookupEvaluator, events: &mut [EventLookups], end: BatchEnd) -> Option<KeyFilter> {
     let is_small = events.iter().map(EventLookups::bytes).sum::<usize>() < BATCH_BYTES_MIN / 2;
-    (is_small && evaluator.has_one_round()).then(|| queries_of(evaluator, &next_reads(evaluator, events).1).filter())
+    (end == BatchEnd::Last && is_small && evaluator.has_one_round())
+        .then(|| queries_of(evaluator, &next_reads(evaluator, events).1).filter())
 }
 
 /// The reads whose keys are known, as two parallel lists: the index of each read's event, and the reads.

@@ -64,6 +64,7 @@ impl FillJob<'_> {
         let previous_fill =
             if starts_over { None } else { served.source(source).and_then(|declared| declared.past.derived.fill) };
         let mut filled_lookups = reader.fills(target).open(previous_fill)?;
+        filled_lookups.level = target.level;
 
         // The new index starts with the previous fill's blocks, except those of imports that no longer exist.
         let FillIndex { mut blocks, ends: previous_ends, has_inherited, .. } =

@@ -36,9 +36,18 @@ use crate::events::{self, FileGroup};
 const BATCH_SHARE: usize = 4;
 /// The minimum batch size. Each batch replays the looked-up rows, so tiny batches would be extremely slow.
 pub(super) const BATCH_BYTES_MIN: usize = 4 << 20;
+/// The records that are added between two checks of a batch's size.
+const RECORDS_PER_CHECK: usize = 256;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BatchEnd {
+    /// More batches may follow.
+    Full,
+    Last,
+}
 
 /// Answers the reads of a batch.
-type CompleteBatch<'c> = dyn FnMut(&LookupEvaluator, &mut [EventLookups]) -> anyhow::Result<()> + 'c;
+type CompleteBatch<'c> = dyn FnMut(&LookupEvaluator, &mut [EventLookups], BatchEnd) -> anyhow::Result<()> + 'c;
 
 pub(crate) struct LookupPass<'a> {
     sources: LookupSources<'a>,
@@ -58,8 +67,10 @@ pub(crate) struct LookupPass<'a> {
     records: Vec<BatchRecord>,
     /// The events of `records`, in the same order.
     events: Vec<EventLookups>,
-    /// The approximate memory of the current batch.
+    /// The approximate memory of the current batch, before it is answered.
     bytes: usize,
+    /// The memory that the answers are expected to add to an event. It is the worst case until a batch has shown more.
+    answer_bytes: usize,
 }
 
 struct BatchRecord {
@@ -112,12 +123,14 @@ impl<'a> LookupPass<'a> {
         earlier: FilledLookups,
         fill: Option<&'a FillPlan>,
     ) -> anyhow::Result<Self> {
+        let evaluator = LookupEvaluator::of_past(sources.plan, id).context("the source is not derived")?;
         Ok(Self {
+            answer_bytes: evaluator.answer_bytes_max(),
             sources,
             id,
             first_offset: &|_| 0,
             source: &sources.plan.sources[id],
-            evaluator: LookupEvaluator::of_past(sources.plan, id).context("the source is not derived")?,
+            evaluator,
             fill,
             filled: earlier.clone(),
             earlier,
@@ -135,8 +148,8 @@ impl<'a> LookupPass<'a> {
         let subject = format!("source `{}`", self.source.name);
         let mut lost_hits = LostHits::new(self.sources.plan, self.id);
         let mut premature = PrematureLookups::default();
-        self.run_with(groups, prepared, &mut |evaluator, events| {
-            answers.complete(evaluator, events)?;
+        self.run_with(groups, prepared, &mut |evaluator, events, end| {
+            answers.complete(evaluator, events, end)?;
             lost_hits.add(events);
             premature.add(events);
             Ok(())
@@ -164,15 +177,19 @@ impl<'a> LookupPass<'a> {
         events::split(plan, inputs, groups, options, &mut |piece| {
             let InputPiece::Records(block) = piece else { return Ok(()) };
             progress.check()?;
-            block.read(0..block.row_count(), &mut BlockScan { pass: &mut self, schemas: &block.schemas })?;
-            progress.records.add(block.row_count() as u64);
-            if self.bytes >= (options.memory / BATCH_SHARE).max(BATCH_BYTES_MIN) {
-                self.end_batch(complete)?;
+            for first in (0..block.row_count()).step_by(RECORDS_PER_CHECK) {
+                let rows = first..block.row_count().min(first + RECORDS_PER_CHECK);
+                block.read(rows, &mut BlockScan { pass: &mut self, schemas: &block.schemas })?;
+                let expected_bytes = self.bytes + self.events.len() * self.answer_bytes;
+                if expected_bytes >= (options.memory / BATCH_SHARE).max(BATCH_BYTES_MIN) {
+                    self.end_batch(complete, BatchEnd::Full)?;
+                }
             }
+            progress.records.add(block.row_count() as u64);
             Ok(())
         })?;
 
-        self.end_batch(complete)?;
+        self.end_batch(complete, BatchEnd::Last)?;
         self.filled.flush()?;
         prepared.sources.insert(self.id, self.filled);
         Ok(())
@@ -246,9 +263,23 @@ impl<'a> LookupPass<'a> {
         Ok(())
     }
 
+    /// Expects twice the mean size of the answered events from now on. Events with a miss would lower it, and are
+    /// typical of the oldest times, so they do not count.
+    fn estimate_answers(&mut self) {
+        let is_found = |event: &&EventLookups| {
+            event.is_complete() && !self.evaluator.lookups().any(|lookup| event.has_missed(lookup))
+        };
+        let found = self.events.iter().filter(is_found);
+        let bytes: usize = found.clone().map(EventLookups::answer_bytes).sum();
+        if let Some(mean) = bytes.checked_div(found.count()) {
+            self.answer_bytes = self.evaluator.answer_bytes_max().min(2 * mean);
+        }
+    }
+
     /// Answers the current batch, and stores the values of its records.
-    fn end_batch(&mut self, complete: &mut CompleteBatch<'_>) -> anyhow::Result<()> {
-        complete(&self.evaluator, &mut self.events)?;
+    fn end_batch(&mut self, complete: &mut CompleteBatch<'_>, end: BatchEnd) -> anyhow::Result<()> {
+        complete(&self.evaluator, &mut self.events, end)?;
+        self.estimate_answers();
         let index = &mut self.filled.index;
         index.computed += self.events.iter().map(|event| self.evaluator.count_computed(event)).sum::<u64>();
         index.corrected += self.events.iter().filter(|event| event.is_corrected()).count() as u64;

@@ -90,7 +90,7 @@ impl StepTask<'_> {
                 let mut sender = ReadSender::new(pass.id, number, buckets);
                 let facts = looked_up.iter().find(|facts| facts.source == pass.id);
                 pass.first_offset = &first_offset;
-                pass.run_with(groups, prepared, &mut |evaluator, events| {
+                pass.run_with(groups, prepared, &mut |evaluator, events, _| {
                     for event in events.iter_mut() {
                         sender.advance(evaluator, event, &mut answers, outbox)?;
                     }

@@ -154,7 +154,7 @@ async fn answer(
         let (selections, by_selection) = answers.columns();
         let columns = AnswerColumns { selections: &selections, answers: &by_selection };
         let variable_bytes = resolved.variable_bytes(columns);
-        resolved.check_lists(columns, variable_bytes).map_err(FeastError::bad_request)?;
+        resolved.check_lists(columns, variable_bytes, reply::WIDTH).map_err(FeastError::bad_request)?;
         ticket.reserve_variable(variable_bytes)?;
 
         // Report the read to the sinks that log reads, to the sampler of feature health, and to the usage statistics.

@@ -71,7 +71,7 @@ pub(super) fn parse_query<'a>(
         true => 1,
         false => rows(&body.entities, names.resolved.columns.len())?,
     };
-    names.resolved.check_vectors(rows).map_err(FeastError::bad_request)?;
+    names.resolved.check_vectors(rows, super::reply::WIDTH).map_err(FeastError::bad_request)?;
 
     let read = names.resolved.read.bind(plan);
     let sent = request_values(plan, &read.views(), rows, &body.entities)?;

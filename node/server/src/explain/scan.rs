@@ -10,6 +10,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::explain::EntityReplay;
@@ -27,6 +28,9 @@ use super::stretches::{ScanStretch, StretchContent, limit_reason};
 use super::{ScanBounds, ScanReport};
 use crate::past::{FetchedFiles, PastReader, PastRecord};
 use crate::services::NodeServices;
+
+const SEGMENT_WAIT_MAX: Duration = Duration::from_secs(3);
+const SEGMENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Reads all stretches. Damaged or missing data is recorded as the report's gap instead of failing the scan.
 pub(super) fn read(
@@ -158,9 +162,15 @@ impl StretchReader<'_> {
         let log = &self.services.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
         let name = self.bounds.plan.sources.partition_name(partition);
-        let retained = OutagePolicy::Fail.request(|| log.bounds(partition));
-        let retained = retained.map_err(PastError::LogUnavailable)?;
         let end = cursors.end.next;
+        let bounds = || OutagePolicy::Fail.request(|| log.bounds(partition)).map_err(PastError::LogUnavailable);
+        let mut retained = bounds()?;
+        // The value may come from a node that has already seen a newer segment than this one.
+        let began = Instant::now();
+        while end > retained.end && self.bounds.source().has_segments() && began.elapsed() < SEGMENT_WAIT_MAX {
+            std::thread::park_timeout(SEGMENT_POLL_INTERVAL);
+            retained = bounds()?;
+        }
         if end > retained.end {
             let why = format!("{name} ends at offset {}, before the offset {end} of the value", retained.end);
             return Err(PastError::Unreadable(why));

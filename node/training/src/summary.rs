@@ -73,6 +73,8 @@ struct ReadCounts {
     /// The index of the view in the plan. `None` until `add_reads` has been called for its round.
     view: Option<usize>,
     rows: usize,
+    /// The rows that record a served read of other views, and so do not ask for this one.
+    not_requested: usize,
     not_found: usize,
     /// The rows that precede the first `applied_at` of the view's source.
     before_first_applied: usize,
@@ -119,6 +121,7 @@ impl SummaryBuilder {
         for (read, view) in spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read)) {
             let mut counts =
                 ReadCounts { view: Some(view), sample_key: sample_key(plan, spine, read), ..ReadCounts::default() };
+            counts.not_requested = spine.rows.iter().filter(|row| row.query(read).is_none()).count();
             if let Some(first) = first_applied(&plan.views[view], mode, facts) {
                 counts.before_first_applied = rows_known_before(spine, read, first).count();
             }
@@ -170,6 +173,7 @@ impl SummaryBuilder {
             let counts = self.reads.entry(read).or_default();
             counts.view = counts.view.or(added.view);
             counts.rows += added.rows;
+            counts.not_requested += added.not_requested;
             counts.not_found += added.not_found;
             counts.before_first_applied += added.before_first_applied;
             counts.before_topic += added.before_topic;
@@ -199,7 +203,7 @@ impl SummaryBuilder {
                 name: plan.reads().read_name(read),
                 missing: view.missing,
                 not_found: counts.not_found,
-                null_keys: rows - counts.rows,
+                null_keys: rows - counts.rows - counts.not_requested,
                 event_times: events.times.filter(|_| view.table.is_none()),
                 before_first_applied: counts.before_first_applied,
             };
@@ -208,7 +212,9 @@ impl SummaryBuilder {
             let found_nothing = counts.rows == counts.not_found;
             if found_nothing && let Some((spine_start, spine_end)) = spine_times {
                 // Name the first cause that applies.
-                let cause = if counts.rows == 0 {
+                let cause = if counts.not_requested == rows {
+                    "the reads that the spine records did not ask for it".to_owned()
+                } else if counts.rows == 0 {
                     let keys: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
                     format!("`{}` is null in all of them", keys.join("` or `"))
                 } else if !replay.matched_views.contains(&(at as u16)) {

@@ -7,6 +7,7 @@ from functools import partial
 
 from .checkouts.definitions import CheckoutLookups, add_checkouts
 from .clicks.definitions import ClickSource, add_clicks
+from .deliveries.definitions import add_deliveries
 from .lookups.definitions import add_derived_source
 from .orders.definitions import add_orders
 from .tables.definitions import ENTITY, KEY
@@ -149,6 +150,8 @@ class Definitions:
     has_order_records: bool = False
     checkouts: CheckoutLookups | None = None
     clicks: ClickSource | None = None
+    # The topic of the exactly-once sink.
+    deliveries: str | None = None
     sink_files_every: str = "1m"
 
     def join_keys(self):
@@ -182,7 +185,9 @@ class Definitions:
         add_checkouts(document, self)
         add_clicks(document, self.clicks)
         sinks = {name: sink.document(self.sink_files_every) for name, sink in self.sinks.items()}
-        return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
+        document |= {"sinks": sinks} if sinks else {}
+        add_deliveries(document, self.deliveries, SOURCE)
+        return json.dumps(document, sort_keys=True)
 
     def edited(self, verb, subject, which):
         """Returns the new definitions, and the verb that was used: another one if `verb` is impossible."""

@@ -23,6 +23,7 @@ from servers import PROGRAM, Node, free_address, run
 from shifted_clock import ShiftedClock
 
 from .definitions import DAY, HOUR, SOURCE
+from .deliveries.definitions import CACHE
 from .tables.definitions import CONNECTION
 
 FIRST_RANGES = 2
@@ -67,6 +68,7 @@ class Deployment(contextlib.ExitStack):
     """
 
     kafka = None
+    spawn = servers.Servers.spawn
 
     def __init__(self, folder, program):
         super().__init__()
@@ -268,6 +270,12 @@ class WithKafka(Deployment):
     def create_topic(self, name):
         if name not in self.table_topics:
             self.table_topics[name] = Topic(self.kafka, 2, {"retention.ms": "-1"}, f"{self.topic}-{name}")
+
+    def start_destinations(self):
+        """Must precede the start of the nodes."""
+        self.redis = servers.Redis(self, [], "redis-server")
+        self.feed = Topic(self.kafka, 2, {"retention.ms": "-1"}, f"{self.topic}-feed")
+        self.env[f"FEATUREGRID_CONNECTIONS__{CACHE.upper()}__URL"] = f"redis://{self.redis.address}"
 
     def begin_day(self, midnight):
         pass

@@ -15,18 +15,21 @@ from .actions import (
     BESIDE_ERASED_ROWS,
     BESIDE_ERASURES,
     BESIDE_ORDERS,
+    BESIDE_RESTORES,
     BESIDE_SOURCES,
     CHECKOUT_ACTIONS,
     CLIENT_ACTIONS,
     ERASURE_ACTIONS,
     LOOKUP_ACTIONS,
     ORDER_ACTIONS,
+    RESTORE_ACTIONS,
     SOURCE_ACTIONS,
     TABLE_ACTIONS,
     AddClicks,
     AddOrders,
     AddTable,
     Apply,
+    Backup,
     CheckOut,
     CopyStore,
     Erase,
@@ -34,6 +37,8 @@ from .actions import (
     Late,
     OnTime,
     PushRows,
+    Restart,
+    RestoreBackup,
     SendClicks,
     SetCheckoutLookup,
     SetLookup,
@@ -42,6 +47,7 @@ from .actions import (
 from .actions.checkouts import AddCheckouts
 from .actions.clients import ClientRead
 from .actions.janitor import AgeStore, AwaitJanitor, ForgetNode, KeepLog
+from .actions.restores import AddDeliveries
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
@@ -145,6 +151,20 @@ class WithSources(LifeCycle):
     checks_tables = False
 
 
+class WithRestores(LifeCycle):
+    """Older backups are restored, while sinks deliver to Kafka and Redis."""
+
+    first_steps = (AddDeliveries(), *LifeCycle.first_steps, Backup())
+    checks_views = False
+    checks_tables = False
+
+    @staticmethod
+    def completed(steps):
+        """Without edited files, and with events after at least one restore."""
+        steps = [Restart(kill=it.kill) if isinstance(it, Restart) else it for it in steps]
+        return [*steps, *[RestoreBackup()] * (not any(isinstance(it, RestoreBackup) for it in steps)), OnTime(count=3)]
+
+
 class WithErasures(LifeCycle):
     """Each seed has one of its subclasses, so that its few steps meet in the same data."""
 
@@ -244,6 +264,10 @@ for number, action in enumerate([*of_checkouts, *BESIDE_CHECKOUTS]):
 of_sources = [action for action in SOURCE_ACTIONS for _ in range(action.weight)]
 for number, action in enumerate([*of_sources, *BESIDE_SOURCES]):
     add_rule(WithSources, action, f"{action.__name__}_{number}")
+
+of_restores = [action for action in RESTORE_ACTIONS for _ in range(action.weight)]
+for number, action in enumerate([*of_restores, *BESIDE_RESTORES]):
+    add_rule(WithRestores, action, f"{action.__name__}_{number}")
 
 for number, action in enumerate([*CLIENT_ACTIONS, *BESIDE_CLIENTS]):
     add_rule(WithClients, action, f"{action.__name__}_{number}")

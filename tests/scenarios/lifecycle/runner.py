@@ -14,6 +14,7 @@ from .checkouts.checks import check_checkout_refill, check_checkouts
 from .checks import check_definitions, check_reads, view_checks
 from .clicks.checks import check_clicks
 from .definitions import MINUTE
+from .deliveries.checks import check_deliveries
 from .erasures import check_erasures
 from .lookups.checks import check_derived_refill, check_derived_source
 from .orders.checks import order_checks
@@ -104,6 +105,7 @@ def checks(world, turn, of_views=True, of_tables=True, of_orders=True):
     views.append(lambda: check_derived_source(world, with_training=of_views))
     views.append(lambda: check_checkouts(world, with_training=of_orders))
     views.append(lambda: check_clicks(world))
+    views.append(lambda: check_deliveries(world))
     tables = [lambda: check_table_reads(world), *(table_checks(world) if of_tables else [])]
     return [*tables, *order_checks(world, with_history=of_orders), *views]
 

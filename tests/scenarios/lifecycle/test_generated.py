@@ -59,13 +59,14 @@ from .generator import (
     WithErasures,
     WithJanitor,
     WithLookups,
+    WithRestores,
     WithSources,
     generate,
 )
 from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
-SHORT_STEPS = {WithCheckouts: 14, WithErasures: 15, WithClients: 12, WithJanitor: 10, WithSources: 12}
+SHORT_STEPS = {WithCheckouts: 14, WithErasures: 15, WithClients: 12, WithJanitor: 10, WithSources: 12, WithRestores: 12}
 
 
 @pytest.mark.quick
@@ -127,6 +128,12 @@ def test_life_cycles_of_sources(request, form, nodes, seeds):
     assert counts["unflagged value of clicks"]
 
 
+@pytest.mark.parametrize("form, nodes, seeds", [("kafka_node", 1, range(1000, 1004)), ("three_nodes", 3, [1002])])
+def test_life_cycles_of_restores(request, form, nodes, seeds):
+    counts = run_seeds(request.getfixturevalue(form), seeds, length=12, nodes=nodes, width=4, machine=WithRestores)
+    assert counts["record of an exactly-once sink"] and counts["value in Redis"]
+
+
 def test_life_cycles_of_three_nodes(three_nodes):
     run_seeds(three_nodes, range(1000, 1002), length=15, nodes=3, width=2)
 
@@ -185,6 +192,8 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
         pytest.param("one_node", 1, WithClients, "0..100", 4, id="clients"),
         pytest.param("kafka_node", 1, WithSources, "0..100", 6, id="sources"),
         pytest.param("three_nodes", 3, WithSources, "0..10", 2, id="moves"),
+        pytest.param("kafka_node", 1, WithRestores, "0..100", 6, id="restores"),
+        pytest.param("three_nodes", 3, WithRestores, "0..10", 2, id="backups"),
         pytest.param("three_nodes", 3, Mixed, "0..10", 2, id="three"),
         pytest.param("three_nodes", 3, WithCheckouts, "0..10", 2, id="cluster"),
     ],

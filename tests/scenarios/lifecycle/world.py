@@ -60,6 +60,7 @@ class World:
         self.checkouts = Checkouts()
         self.clicks = Clicks()
         self.click_topic = None
+        self.backups = []
         self.counts = Counter()
         self.replies = []
         # The objects that the janitor may delete by their age.

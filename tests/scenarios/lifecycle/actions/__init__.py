@@ -33,6 +33,7 @@ from .overlaps import (
     Repair,
     RepairCheckouts,
 )
+from .restores import Backup, Drill, EmptyFolder, RestoreBackup
 from .sources import AddClicks, EraseVisitor, MoveClicks, RemoveClicks, ReplaceClicks, SendClicks, StopPayments
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
@@ -85,6 +86,9 @@ SOURCE_ACTIONS = (
     *(StopPayments, EraseVisitor, CrashWithClicks),
 )
 BESIDE_SOURCES = (OnTime, Late, Apply, Rebuild, Import, Midnight, Restart, Restore, Split, CopyStore)
+# They need Kafka too. The model has no changes of definitions that a restore undoes.
+RESTORE_ACTIONS = (Backup, RestoreBackup, EmptyFolder, Drill)
+BESIDE_RESTORES = (*[OnTime] * 5, *[Late, Replay] * 2, Repeat, Rebuild, Midnight, Restart, Restore, Split)
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),

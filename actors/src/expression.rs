@@ -37,7 +37,7 @@ pub use self::undecided::UndecidedCheck;
 use self::condition::CompiledCondition;
 use self::shared::CompiledOperand;
 
-use featuregrid_protocol::expression::{AbsenceReason, Expression, ValueType};
+use featuregrid_protocol::expression::{AbsenceReason, Expression, SplitLimit, ValueType};
 use featuregrid_protocol::number::WIDE_MAX;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
@@ -89,6 +89,7 @@ pub struct ExpressionRow<'r> {
     pub event_time: Timestamp,
     /// Limits the work of list operations in one read. Only derived features have this budget.
     pub tally: Option<&'r EvaluationTally>,
+    pub split_limit: SplitLimit,
 }
 
 /// The cells that expressions were compiled to read: one for each input and type.

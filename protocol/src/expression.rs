@@ -31,7 +31,7 @@ pub use self::canonical::canonical;
 pub use self::check::read;
 pub(crate) use self::check::{NameResolver, TypeClass, check, check_result};
 pub use self::failures::FailureTest;
-pub use self::lists::{ListFunction, field_name};
+pub use self::lists::{ListFunction, LongListCost, SplitLimit, field_name};
 pub(crate) use self::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse, request_name};
 pub use self::patterns::{PatternUnit, character_pattern, pattern};
 pub use self::result_type::{ListType, ResultType};

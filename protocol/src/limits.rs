@@ -82,6 +82,8 @@ pub const TILES_MAX: usize = 4096;
 /// Worst-case size of an entity in one view, computed from the plan. A page is copied when it outgrows its slot, and
 /// the hot keys of all views must fit in memory together.
 pub const ENTITY_BYTES_MAX: u64 = 32 << 20;
+/// The same for a view without join keys, which has only one entity. It has room for 4,096 categories in an hour.
+pub const ONLY_ENTITY_BYTES_MAX: u64 = 128 << 20;
 /// Longest stored text value, unless `max_text_bytes` is set; it is copied into every tile that counts it. A longer text
 /// is a bad value, and results get the flag `inexact_input`.
 pub const TEXT_BYTES_MAX: usize = 128;
@@ -333,6 +335,10 @@ pub const PATH_STEPS_MAX: usize = 32;
 
 /// Length of an expression. At this size the recursive parser uses less than half of a 2 MiB stack.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
+/// Length of an expression with its lists of literals, which the parser reads without recursion.
+pub const EXPRESSION_WITH_LISTS_BYTES_MAX: usize = 128 << 10;
+/// Literals in the lists after `in`, which are searched and so do not count as parts of their expression.
+pub const EXPRESSION_LITERALS_MAX: usize = 4096;
 /// Nesting depth of an expression, which is traversed recursively.
 pub const EXPRESSION_DEPTH_MAX: usize = 64;
 /// Values and operations of one expression: it runs for every record, or at every read.

@@ -21,7 +21,7 @@ mod table;
 
 use std::borrow::Cow;
 
-use featuregrid_protocol::expression::Expression;
+use featuregrid_protocol::expression::{Expression, SplitLimit};
 use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
@@ -75,9 +75,15 @@ pub(super) struct ProjectionInput<'a> {
     /// The position of the event in the log.
     pub(super) place: RowPlace,
     pub(super) id: Result<Option<EventId>, WrongType>,
+    pub(super) split_limit: SplitLimit,
 }
 
-impl ProjectionInput<'_> {
+impl<'a> ProjectionInput<'a> {
+    /// An event without an id.
+    pub(super) fn new(source: &'a SourcePlan, fields: &'a [DecodedField<'a>], ts: Timestamp, place: RowPlace) -> Self {
+        Self { source, fields, ts, place, id: Ok(None), split_limit: SplitLimit::of_events(source.level) }
+    }
+
     /// What happens if the field in `slot` has an unusable value.
     pub(super) fn error_policy(&self, slot: FieldSlot) -> ErrorPolicy {
         if self.fields[slot].is_uncarried() { ErrorPolicy::Ignore } else { self.source.fields[slot].rules.on_error }
@@ -134,6 +140,11 @@ pub(super) enum UndecidedRecords {
 impl UndecidedRecords {
     pub(super) fn of(source: &SourcePlan, log_timestamp: Timestamp) -> Self {
         if source.flags_undecided_filters(log_timestamp) { Self::Flagged } else { Self::Unmatched }
+    }
+
+    /// The same upgrade has lifted the limit of `split`, and likewise only for later records.
+    pub(super) fn split_limit(self) -> SplitLimit {
+        if self == Self::Flagged { SplitLimit::Long } else { SplitLimit::Short }
     }
 }
 
@@ -206,7 +217,7 @@ impl Condition {
             return Ok(FilterVerdict::Holds);
         }
         let is_undecided = undecided == UndecidedRecords::Flagged
-            && self.undecided.as_ref().is_some_and(|check| check.holds(&cells.row(event.ts)));
+            && self.undecided.as_ref().is_some_and(|check| check.holds(&cells.row(event)));
         Ok(if is_undecided { FilterVerdict::Undecided } else { FilterVerdict::Fails })
     }
 }
@@ -409,7 +420,7 @@ impl CompiledMeasure {
             return Ok(MeasureOutcome::Bad);
         }
 
-        let arguments = cells.row(event.ts);
+        let arguments = cells.row(event);
         let outcome = match &self.rank {
             None => program.run(&arguments, |cell| self.append(cell, row, texts)),
             Some((_, rank_program)) => match rank_program.run(&arguments, rank_of) {
@@ -506,7 +517,7 @@ fn encode_key<'r>(
             }
             CompiledKeyPart::Computed(needs, program) => {
                 cells.load(needs, inputs, event)?;
-                let encoded = program.run(&cells.row(event.ts), |cell| match cell {
+                let encoded = program.run(&cells.row(event), |cell| match cell {
                     ExpressionCell::Text(text) => encode(text),
                     ExpressionCell::Number(number) => encode(&number.to_string()),
                     _ => Err(WrongType::REJECTS),
@@ -563,5 +574,5 @@ fn holds<'r>(
     event: &ProjectionInput<'r>,
 ) -> Result<bool, WrongType> {
     cells.load(&condition.needs, inputs, event)?;
-    Ok(condition.filter.holds(&cells.row(event.ts)))
+    Ok(condition.filter.holds(&cells.row(event)))
 }

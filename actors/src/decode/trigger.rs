@@ -187,7 +187,7 @@ impl TriggerProjector {
                     // The error can be ignored: a field of the wrong type becomes a bad cell, and a bad result is
                     // encoded as null.
                     let _ = cells.load(needs, &self.cells, event);
-                    program.run(&cells.row(event.ts), |cell| match cell {
+                    program.run(&cells.row(event), |cell| match cell {
                         ExpressionCell::Null | ExpressionCell::Bad | ExpressionCell::Collection(_) => {}
                         ExpressionCell::Bool(truth) => set(&truth),
                         ExpressionCell::Number(number) => set(&number),

@@ -10,7 +10,6 @@ use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::number::{DEFAULT_DOMAIN, NumericDomain, ParsedNumber};
 use featuregrid_protocol::plan::{FieldRules, FieldSlot, ReadingVersion};
-use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
 use super::fault::{FaultKind, FieldFaults};
@@ -147,8 +146,8 @@ impl<'r> RecordCells<'r> {
     }
 
     /// The row that expressions run over.
-    pub(super) fn row(&self, event_time: Timestamp) -> ExpressionRow<'_> {
-        ExpressionRow { cells: &self.cells, event_time, tally: None }
+    pub(super) fn row(&self, event: &ProjectionInput<'_>) -> ExpressionRow<'_> {
+        ExpressionRow { cells: &self.cells, event_time: event.ts, tally: None, split_limit: event.split_limit }
     }
 }
 

@@ -110,6 +110,7 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) ->
             [left, right] => compare_with_literal(*op, left, right, wanted, inputs),
             _ => None,
         },
+        _ if expression.long_list().is_some() => None,
         // `x in [a, b]` is `x == a || x == b`.
         ExpressionKind::Call(ExpressionFunction::In, sides) => sides.split_first().and_then(|(value, list)| {
             let tests = list.iter().map(|one| compare_with_literal(CompareOp::Eq, value, one, wanted, inputs));

@@ -5,7 +5,7 @@
 
 use std::borrow::Borrow;
 
-use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType};
+use featuregrid_protocol::expression::{Expression, ExpressionKind, SplitLimit, ValueType};
 use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
 use featuregrid_protocol::plan::{DerivedFeature, FormulaInput, ViewPlan};
 use featuregrid_protocol::request::{TypedRequestRow, TypedRequestValue};
@@ -27,6 +27,7 @@ pub(crate) struct DerivedEvaluator {
     /// Whether the formula uses a list or a histogram, directly or through other formulas. If so, even a non-null
     /// result can have the status OVERFLOW.
     uses_lists: bool,
+    split_limit: SplitLimit,
     /// A longer text result becomes null.
     text_bytes_max: usize,
     /// The result type.
@@ -123,6 +124,7 @@ impl DerivedEvaluator {
             program,
             inputs: inputs.cells().iter().map(|(input, _)| origin(*input)).collect(),
             uses_lists,
+            split_limit: SplitLimit::of_result(formula),
             text_bytes_max: usize::MAX,
             of: formula.of,
             default: derived.default.as_ref().map(|constant| aggregate::default(formula.of, constant)),
@@ -198,7 +200,12 @@ impl DerivedEvaluator {
             return inherited;
         }
 
-        let value = self.run(&ExpressionRow { cells: &cells, event_time: as_of, tally: Some(tally) });
+        let value = self.run(&ExpressionRow {
+            cells: &cells,
+            event_time: as_of,
+            tally: Some(tally),
+            split_limit: self.split_limit,
+        });
         let has_invalid_item = tally.has_invalid_item.take();
         let exceeds_limit = tally.has_overflow.take();
         inherited.inexact_input |= has_invalid_item;

@@ -11,7 +11,9 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{AbsenceReason, Expression, ExpressionKind, ListFunction, ValueType};
+use featuregrid_protocol::expression::{
+    AbsenceReason, Expression, ExpressionKind, ListFunction, LongListCost, SplitLimit, ValueType,
+};
 use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
 use featuregrid_protocol::value::Value;
 use smallvec::SmallVec;
@@ -168,7 +170,7 @@ impl ListLoop {
         Self {
             list: compile(list, inputs),
             body: CompiledExpression::new(body, inputs),
-            steps: body.steps_as_body() as usize,
+            steps: body.steps_as_body(LongListCost::Searched) as usize,
         }
     }
 
@@ -223,7 +225,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             let [whole, separator] = [whole, separator].map(|argument| text::compile(argument, inputs));
             Arc::new(move |row| {
                 let (whole, separator) = both(whole(row), separator(row))?;
-                let parts = split(whole, &separator).ok_or(AbsenceReason::Bad)?;
+                let parts = split(whole, &separator, row.split_limit).ok_or(AbsenceReason::Bad)?;
                 row.spend(parts.len()).map(|()| ItemList::Computed(parts))
             })
         }
@@ -256,14 +258,14 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
 }
 
 /// Splits a text into items, which borrow from the row if the text does.
-fn split<'r>(whole: Cow<'r, str>, separator: &str) -> Option<Vec<ListItem<'r>>> {
+fn split<'r>(whole: Cow<'r, str>, separator: &str, limit: SplitLimit) -> Option<Vec<ListItem<'r>>> {
     match whole {
         Cow::Borrowed(text) => {
-            let parts = text_edits::split(text, separator)?;
+            let parts = text_edits::split(text, separator, limit)?;
             Some(parts.into_iter().map(|part| ListItem::Cell(ExpressionCell::Text(part))).collect())
         }
         Cow::Owned(text) => {
-            let parts = text_edits::split(&text, separator)?;
+            let parts = text_edits::split(&text, separator, limit)?;
             Some(parts.into_iter().map(|part| ListItem::Text(part.to_owned())).collect())
         }
     }

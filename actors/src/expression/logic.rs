@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{
@@ -14,7 +15,7 @@ use featuregrid_protocol::expression::{
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 
-use super::shared::{CellScalar, CompiledOperand, both, operands, unchecked};
+use super::shared::{CellScalar, CompiledOperand, EMPTY_ROW, both, operands, unchecked};
 use super::{
     Code, CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow, TextCode, exact, float, shared, text,
     timestamp,
@@ -183,24 +184,26 @@ fn is_in(value: &Expression, list: &[Expression], inputs: &mut ExpressionInputs)
                 ExpressionKind::Literal(ExpressionLiteral::Text(text)) => Some(text.clone()),
                 _ => None,
             });
-            let texts: Vec<String> = texts.collect();
-            Arc::new(move |row| {
-                bad_to_null(value(row).map(|value: Cow<'_, str>| texts.iter().any(|text| *text == *value)))
-            })
+            let texts: BTreeSet<String> = texts.collect();
+            Arc::new(move |row| bad_to_null(value(row).map(|value: Cow<'_, str>| texts.contains(&*value))))
         }
     }
 }
 
-fn member<T: CellScalar + PartialEq>(
+fn member<T: CellScalar + PartialOrd>(
     value: &Expression,
     list: &[Expression],
     inputs: &mut ExpressionInputs,
     compile: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
 ) -> Code<bool> {
     let value = CompiledOperand::new(value, inputs, compile);
-    let list = operands(list, inputs, compile);
+    // Floats are finite, so the order is total.
+    let order = |one: &T, other: &T| one.partial_cmp(other).unwrap_or(Ordering::Equal);
+    let literals = operands(list, inputs, compile);
+    let mut items: Vec<T> = literals.iter().filter_map(|item| item.evaluate(&EMPTY_ROW).ok()).collect();
+    items.sort_by(order);
     Arc::new(move |row| {
         let wanted = bad_to_null(value.evaluate(row))?;
-        Ok(list.iter().any(|item| item.evaluate(row).is_ok_and(|found| found == wanted)))
+        Ok(items.binary_search_by(|item| order(item, &wanted)).is_ok())
     })
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{
-    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral,
+    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, SplitLimit,
 };
 use featuregrid_protocol::time::Timestamp;
 
@@ -50,7 +50,8 @@ impl CellScalar for Timestamp {
 }
 
 /// The row for evaluating constant expressions.
-const EMPTY_ROW: ExpressionRow<'_> = ExpressionRow { cells: &[], event_time: Timestamp::MIN, tally: None };
+pub(super) const EMPTY_ROW: ExpressionRow<'_> =
+    ExpressionRow { cells: &[], event_time: Timestamp::MIN, tally: None, split_limit: SplitLimit::Long };
 
 #[derive(Clone)]
 pub(super) enum CompiledOperand<T> {

@@ -21,7 +21,12 @@ fn run(text: &str) -> (String, u64) {
     };
     let cells: Vec<_> = inputs.cells().iter().map(|(input, _)| of_result(&values[*input])).collect();
     let tally = EvaluationTally::default();
-    let value = evaluate(&ExpressionRow { cells: &cells, event_time: Timestamp::MIN, tally: Some(&tally) });
+    let value = evaluate(&ExpressionRow {
+        cells: &cells,
+        event_time: Timestamp::MIN,
+        tally: Some(&tally),
+        split_limit: SplitLimit::Long,
+    });
     (value.to_string(), tally.steps())
 }
 
@@ -63,7 +68,7 @@ fn texts_are_cut_by_characters_and_cannot_grow_without_bound() {
     ]);
     let doubled = |times| format!("['a']{}[0]", ".map(x, x + x)".repeat(times));
     assert_eq!([12, 13].map(|times| run(&format!("size({})", doubled(times))).0), ["4096", "null"]);
-    assert_eq!([8, 9].map(|times| run(&format!("size(split({}, ''))", doubled(times))).0), ["256", "null"]);
+    assert_eq!([12, 13].map(|times| run(&format!("size(split({}, ''))", doubled(times))).0), ["4096", "null"]);
 }
 
 #[test]

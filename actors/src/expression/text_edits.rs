@@ -1,8 +1,8 @@
 //! The substring, truncate, split and replace functions of expressions. Each returns `None` if an argument is invalid or a size
 //! limit is exceeded.
 
-use featuregrid_protocol::expression::Regex;
-use featuregrid_protocol::limits::{COMPUTED_TEXT_BYTES_MAX, LIST_ITEMS_DEFAULT};
+use featuregrid_protocol::expression::{Regex, SplitLimit};
+use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
 
 fn bounded(text: &str) -> Option<&str> {
     (text.len() <= COMPUTED_TEXT_BYTES_MAX).then_some(text)
@@ -26,12 +26,11 @@ pub(super) fn truncate(text: &str, bytes: i128) -> Option<&str> {
     bounded(&text[..text.floor_char_boundary(end)])
 }
 
-pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> {
-    let max_parts = usize::from(LIST_ITEMS_DEFAULT);
+pub(super) fn split<'t>(text: &'t str, separator: &str, limit: SplitLimit) -> Option<Vec<&'t str>> {
     // An empty separator splits into characters, but also yields an empty part at each end. Drop those.
     let parts = bounded(text)?.split(separator).filter(|part| !part.is_empty() || !separator.is_empty());
-    let parts: Vec<_> = parts.take(max_parts + 1).collect();
-    (parts.len() <= max_parts).then_some(parts)
+    let parts: Vec<_> = parts.collect();
+    limit.allows(parts.len()).then_some(parts)
 }
 
 pub(super) fn replace(text: &str, old: &str, new: &str) -> Option<String> {

@@ -10,7 +10,7 @@ use std::fmt::Write;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::expression::{SplitLimit, ValueType};
 use featuregrid_protocol::ids::{PartitionId, TopicId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -75,7 +75,12 @@ pub(super) fn with_row<T>(
         (value, _) => of_result(value),
     };
     let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(cell).collect();
-    read(&ExpressionRow { cells: &cells, event_time: event_time(sink, record), tally: None })
+    read(&ExpressionRow {
+        cells: &cells,
+        event_time: event_time(sink, record),
+        tally: None,
+        split_limit: SplitLimit::Long,
+    })
 }
 
 /// The key of a message: the join key, or a JSON array if there are several.

@@ -13,8 +13,8 @@ mod unify;
 use self::lists::LoopVariable;
 use super::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse};
 use super::{
-    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, PatternUnit, ResultType, ValueType,
-    functions, literal,
+    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, LongListCost, PatternUnit,
+    ResultType, ValueType, functions, literal,
 };
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, SourceText, TextLocation, YamlStyle};
@@ -205,11 +205,14 @@ impl<'c> TypeChecker<'c> {
         let Some(at) = self.first_list else { return Some(checked) };
         self.errors.require_level(FormatLevel::FOUR, at, "a list in an expression");
 
-        let steps = checked.steps_max();
+        let steps = checked.steps_max(LongListCost::Searched);
         let most = self.names.steps_max();
         if steps > most {
             let advice = "the lengths of nested lists multiply, so use shorter ones (`n`, `max`)";
             return self.reject(tree.at, format!("this can take {steps} steps; the limit here is {most}: {advice}"));
+        }
+        if checked.steps_max(LongListCost::Compared) > most {
+            self.errors.require_level(FormatLevel::FIVE, tree.at, "so long a list in a loop");
         }
         Some(checked)
     }

@@ -8,10 +8,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Expression, ExpressionFunction, ExpressionKind, ValueType};
+use crate::format_level::FormatLevel;
 use crate::limits::LIST_ITEMS_DEFAULT;
 
 /// For each item, a loop costs one extra step per this many nodes of its body.
 const PARTS_PER_STEP: u64 = 8;
+const COMPARED_ITEMS_MAX: usize = 16;
 
 /// An operation on lists. Unless stated otherwise, the first argument is a list, and a null or bad list yields a null
 /// or bad result. The second argument of a loop is its body.
@@ -58,6 +60,41 @@ pub enum ListFunction {
     Cosine,
 }
 
+/// How many parts a `split` may have before it is invalid. Its steps are always estimated as for a short one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SplitLimit {
+    /// [`LIST_ITEMS_DEFAULT`] parts.
+    Short,
+    /// Only the length of the text is limited.
+    Long,
+}
+
+impl SplitLimit {
+    #[must_use]
+    pub fn of_events(level: FormatLevel) -> Self {
+        if level >= FormatLevel::LONG_SPLITS { Self::Long } else { Self::Short }
+    }
+
+    /// A list that a feature returns must not be longer than its type says.
+    #[must_use]
+    pub fn of_result(formula: &Expression) -> Self {
+        if formula.length_max().is_some() { Self::Short } else { Self::Long }
+    }
+
+    #[must_use]
+    pub fn allows(self, parts: usize) -> bool {
+        self == Self::Long || parts <= usize::from(LIST_ITEMS_DEFAULT)
+    }
+}
+
+/// How the literals of an [`Expression::long_list`] count towards the steps of a loop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LongListCost {
+    Searched,
+    /// As in release 0.3.0, which must be able to compile all definitions below format level 5.
+    Compared,
+}
+
 impl ListFunction {
     #[must_use]
     pub fn call(self, arguments: Vec<Expression>, of: ValueType) -> Expression {
@@ -91,24 +128,38 @@ impl Expression {
         }
     }
 
+    /// The literals after `in`, if they are so many that they are searched instead of compared one by one.
+    #[must_use]
+    pub fn long_list(&self) -> Option<&[Self]> {
+        let ExpressionKind::Call(ExpressionFunction::In, sides) = &self.kind else { return None };
+        sides.get(1..).filter(|items| items.len() > COMPARED_ITEMS_MAX)
+    }
+
     /// The steps per item of a loop that has this expression as its body, excluding list operations inside the body.
     #[must_use]
-    pub fn steps_as_body(&self) -> u64 {
+    pub fn steps_as_body(&self, long_lists: LongListCost) -> u64 {
         let mut parts = 0;
-        self.visit(&mut |_| parts += 1);
-        1 + parts / PARTS_PER_STEP
+        let mut searched = 0;
+        self.visit(&mut |part| {
+            parts += 1;
+            searched += part.long_list().map_or(0, |items| items.len() as u64);
+        });
+        match long_lists {
+            LongListCost::Searched => 1 + (parts - searched) / PARTS_PER_STEP,
+            LongListCost::Compared => 1 + parts / PARTS_PER_STEP,
+        }
     }
 
     /// The worst-case number of steps to evaluate the expression. A step is one item that an operation visits.
     #[must_use]
-    pub fn steps_max(&self) -> u64 {
+    pub fn steps_max(&self, long_lists: LongListCost) -> u64 {
         use ListFunction::{All, CountOf, Exists, Filter, Index, Indexes, Items, Length, Map, Split};
         let length = |list: &Self| u64::from(list.length_max().unwrap_or(0));
 
         // A loop evaluates its list, and then its body for each item.
         if let (Some(Filter | Map | Exists | All), [list, body]) = (self.list_function(), self.arguments()) {
-            let steps_per_item = body.steps_max().saturating_add(body.steps_as_body());
-            return list.steps_max().saturating_add(length(list).saturating_mul(steps_per_item));
+            let steps_per_item = body.steps_max(long_lists).saturating_add(body.steps_as_body(long_lists));
+            return list.steps_max(long_lists).saturating_add(length(list).saturating_mul(steps_per_item));
         }
 
         // Any other expression costs its own steps plus those of its arguments.
@@ -120,6 +171,6 @@ impl Expression {
             // Any other call visits each item of its first argument, which costs nothing if that is a single value.
             (_, [list, ..]) => length(list),
         };
-        self.arguments().iter().map(Self::steps_max).fold(direct_steps, u64::saturating_add)
+        self.arguments().iter().map(|argument| argument.steps_max(long_lists)).fold(direct_steps, u64::saturating_add)
     }
 }

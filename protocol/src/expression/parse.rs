@@ -4,6 +4,7 @@
 //! floats. Length and nesting are bounded.
 
 mod explain;
+mod length;
 
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, SourceInfo};
 use cel::parser::ParseErrors;
@@ -12,6 +13,7 @@ use self::explain::{NO_HAS, NO_PATHS, explain};
 use super::PatternUnit;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::format_level::FormatLevel;
 use crate::limits;
 
 /// The prefix of request values.
@@ -84,10 +86,8 @@ pub(crate) struct ExpressionText<'t> {
 
 /// Parses an expression and reports errors.
 pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) -> Option<SyntaxTree> {
-    let most = limits::EXPRESSION_BYTES_MAX;
-    if text.text.len() > most {
-        let message = format!("{}: the expression has {} bytes; the limit is {most}", text.owner, text.text.len());
-        collector.add(text.mark(0), message);
+    if let Err(message) = length::check(text.text) {
+        collector.add(text.mark(0), format!("{}: {message}", text.owner));
         return None;
     }
 
@@ -104,9 +104,15 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
         }
     };
 
-    let mut translation = Translation { text, info, parts: 0, variables: Vec::new() };
+    let mut translation = Translation { text, info, parts: 0, literals: 0, variables: Vec::new() };
     match translation.tree(&root, 0) {
-        Ok(tree) => Some(tree),
+        Ok(tree) => {
+            let parts = translation.parts + translation.literals;
+            if text.text.len() > limits::EXPRESSION_BYTES_MAX || parts > limits::EXPRESSION_PARTS_MAX {
+                collector.require_level(FormatLevel::FIVE, text.mark(0), "so long a list in an expression");
+            }
+            Some(tree)
+        }
         Err((at, message)) => {
             collector.add(at, format!("{}: {message}", text.owner));
             None
@@ -135,14 +141,20 @@ impl ExpressionText<'_> {
     }
 }
 
+fn is_literal(expression: &IdedExpr) -> bool {
+    matches!(expression.expr, Expr::Literal(_))
+}
+
 type SyntaxError = (TextLocation, String);
 
 /// Translates the tree of the `cel` parser to a `SyntaxTree`.
 struct Translation<'t> {
     text: ExpressionText<'t>,
     info: SourceInfo,
-    /// The number of nodes translated so far.
+    /// The number of nodes translated so far, without `literals`.
     parts: usize,
+    /// The number of literals in the lists after `in`.
+    literals: usize,
     /// The variables of the enclosing loops.
     variables: Vec<String>,
 }
@@ -200,7 +212,12 @@ impl Translation<'_> {
             if declares_variable && let Expr::Ident(variable) = &argument.expr {
                 self.variables.push(variable.clone());
             }
-            arguments.push(self.tree(argument, depth + 1)?);
+            arguments.push(match &argument.expr {
+                Expr::List(list) if name == "in" && arguments.len() == 1 && list.elements.iter().all(is_literal) => {
+                    self.searched_list(argument, &list.elements)?
+                }
+                _ => self.tree(argument, depth + 1)?,
+            });
         }
         self.variables.truncate(outer);
 
@@ -211,6 +228,23 @@ impl Translation<'_> {
             arguments.splice(..0, [filter, variable]);
         }
         Ok(self.node(at, SyntaxKind::Call(name, arguments)))
+    }
+
+    fn searched_list(&mut self, list: &IdedExpr, items: &[IdedExpr]) -> Result<SyntaxTree, SyntaxError> {
+        let at = self.at(list);
+        self.parts += 1;
+        self.literals += items.len();
+        if self.literals > limits::EXPRESSION_LITERALS_MAX {
+            let most = limits::EXPRESSION_LITERALS_MAX;
+            return Err((at, format!("the lists after `in` can have at most {most} values together; use a table")));
+        }
+
+        let mut trees = Vec::new();
+        for item in items {
+            let Expr::Literal(literal) = &item.expr else { continue };
+            trees.push(self.node(self.at(item), self.literal(item, literal)?));
+        }
+        Ok(self.node(at, SyntaxKind::List(trees)))
     }
 
     /// Whether the expression is an item of a list: a loop variable, or `list[index]`.

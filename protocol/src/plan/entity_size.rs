@@ -8,7 +8,7 @@
 //! constants mirror the page layout in `actors`, where a test checks them.
 
 use super::{AccumulatorSet, LadderLevel, LadderPlan, Measure};
-use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, ROW_VERSIONS_MAX};
+use crate::limits::{ENTITY_BYTES_MAX, EXACT_ROWS_MAX, ONLY_ENTITY_BYTES_MAX, RAW_ROWS_MAX, ROW_VERSIONS_MAX};
 use crate::time::Span;
 
 /// The assumed key size: a short text or a number.
@@ -79,6 +79,12 @@ impl LargestEntity {
     #[must_use]
     pub fn new(ladders: &[LadderPlan], measures: &[Measure], slack: Span) -> Self {
         Self { pages: ladders.iter().map(|ladder| LargestPage::new(ladder, measures, slack)).collect() }
+    }
+
+    /// The limit of [`Self::bytes`] in a view with this many join keys.
+    #[must_use]
+    pub fn bytes_max(join_keys: usize) -> u64 {
+        if join_keys == 0 { ONLY_ENTITY_BYTES_MAX } else { ENTITY_BYTES_MAX }
     }
 
     /// The size of a table row with the maximum number of versions. Each version has four words of overhead: time,

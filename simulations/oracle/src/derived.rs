@@ -3,7 +3,7 @@
 //! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
 //! A formula over lists has that status even with a value. A full histogram overflows only for counts that it lacks.
 
-use featuregrid_protocol::expression::{Expression, ExpressionLiteral, ValueType};
+use featuregrid_protocol::expression::{Expression, ExpressionLiteral, SplitLimit, ValueType};
 use featuregrid_protocol::plan::FeaturePlan;
 use featuregrid_protocol::plan::{DerivedFeature, Operator, ViewPlan};
 use featuregrid_protocol::request::TypedRequestValue;
@@ -40,7 +40,7 @@ pub(crate) fn answer(
         None => readings.get(input).map_or(ReferenceValue::Null, |reading| (&reading.value).into()),
         Some(at) => of_request(sent.get(at)),
     };
-    let scope = ReferenceScope::new(&input, Timestamp::MIN);
+    let scope = ReferenceScope::new(&input, Timestamp::MIN).with_split_limit(SplitLimit::of_result(&derived.formula));
     let value = scope.evaluate(&derived.formula).bounded().into_result(derived.formula.of);
     let overflows =
         inputs.iter().filter(|input| input.status == ValueStatus::Overflow).any(|input| match input.value {

@@ -12,7 +12,7 @@ mod text;
 use std::cmp::Ordering;
 
 use featuregrid_protocol::expression::{
-    DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
+    DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, SplitLimit, ValueType,
 };
 use featuregrid_protocol::time::{Timestamp, zone};
 use featuregrid_protocol::value;
@@ -105,11 +105,16 @@ pub(crate) struct ReferenceScope<'a> {
     event_time: Timestamp,
     /// The items of the enclosing loops, innermost first.
     variables: Vec<ReferenceValue>,
+    split_limit: SplitLimit,
 }
 
 impl<'a> ReferenceScope<'a> {
     pub(crate) fn new(inputs: &'a dyn Fn(usize, ValueType) -> ReferenceValue, event_time: Timestamp) -> Self {
-        Self { inputs, event_time, variables: Vec::new() }
+        Self { inputs, event_time, variables: Vec::new(), split_limit: SplitLimit::Long }
+    }
+
+    pub(crate) fn with_split_limit(self, split_limit: SplitLimit) -> Self {
+        Self { split_limit, ..self }
     }
 
     pub(crate) fn evaluate(&self, expression: &Expression) -> ReferenceValue {
@@ -127,6 +132,11 @@ impl<'a> ReferenceScope<'a> {
                 let body = |item: &ReferenceValue| self.with_item(item).evaluate(&arguments[1]);
                 list::run_loop(*function, self.evaluate(&arguments[0]), body)
             }
+            ExpressionFunction::List(ListFunction::Split) => match list::apply(ListFunction::Split, values(), types[0])
+            {
+                ReferenceValue::List(parts) if !self.split_limit.allows(parts.len()) => ReferenceValue::Bad,
+                parts => parts,
+            },
             ExpressionFunction::List(function) => list::apply(*function, values(), types[0]),
             _ => apply(function, values(), &types, expression.of),
         }

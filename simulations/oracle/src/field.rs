@@ -1,12 +1,12 @@
 //! Typed access to the declared fields of a decoded record, for expressions and keys.
 
 use featuregrid_protocol::erasure::ErasureKey;
-use featuregrid_protocol::expression::{Expression, ValueType};
+use featuregrid_protocol::expression::{Expression, SplitLimit, ValueType};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{ErrorPolicy, FieldPlan, FieldSlot, ReadingVersion, RecordPart, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 
-use crate::expression::{ReferenceValue, evaluate};
+use crate::expression::{ReferenceScope, ReferenceValue};
 use crate::json::ReferenceJson;
 use crate::number::{self, ReferenceNumber};
 use crate::{lenient, timestamp};
@@ -94,6 +94,10 @@ impl<'a> ReferenceFields<'a> {
         slot.and_then(|slot| self.key_part(slot).ok()?).is_some_and(|part| part == key.value)
     }
 
+    fn split_limit(&self) -> SplitLimit {
+        SplitLimit::of_events(self.source.level)
+    }
+
     fn is_lenient(&self) -> bool {
         self.source.reading == ReadingVersion::Two
     }
@@ -110,7 +114,7 @@ impl<'a> ReferenceFields<'a> {
             }
         }
         let input = |slot, of| self.typed(slot, of).unwrap_or(ReferenceValue::Bad);
-        Ok(evaluate(expression, &input, event_time))
+        Ok(ReferenceScope::new(&input, event_time).with_split_limit(self.split_limit()).evaluate(expression))
     }
 
     /// Evaluates an expression. All its fields are type-checked first, so the order of evaluation does not matter.
@@ -123,7 +127,7 @@ impl<'a> ReferenceFields<'a> {
             self.typed(slot, of)?;
         }
         let input = |slot, of| self.typed(slot, of).unwrap_or(ReferenceValue::Null);
-        Ok(evaluate(expression, &input, event_time))
+        Ok(ReferenceScope::new(&input, event_time).with_split_limit(self.split_limit()).evaluate(expression))
     }
 
     /// A field's value as type `of`; [`ReferenceValue::Null`] if it is missing.

@@ -12,7 +12,7 @@ use featuregrid_actors::expression::{
 };
 use featuregrid_fixtures::cases;
 use featuregrid_oracle::expression::{ReferenceValue, evaluate};
-use featuregrid_protocol::expression::{Expression, ExpressionKind, ResultType, ValueType, read};
+use featuregrid_protocol::expression::{Expression, ExpressionKind, ResultType, SplitLimit, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 use featuregrid_simulations::random::RandomStream;
@@ -346,7 +346,12 @@ fn compiled_expressions_match_reference() {
         for values in (0..ROWS).filter_map(|_| random.pick(&rows)) {
             let want = evaluate(&expression, &|input, _| owned(values.cell(input)), values.event_time);
             let cells: Vec<ExpressionCell<'_>> = inputs.cells().iter().map(|(input, _)| values.cell(*input)).collect();
-            let row = ExpressionRow { cells: &cells, event_time: values.event_time, tally: None };
+            let row = ExpressionRow {
+                cells: &cells,
+                event_time: values.event_time,
+                tally: None,
+                split_limit: SplitLimit::Long,
+            };
             if let Some(got) = single.as_ref().map(|single| single.run(&row, owned)) {
                 let same = match (&got, &want) {
                     (ReferenceValue::Float(got), ReferenceValue::Float(want)) => got.to_bits() == want.to_bits(),

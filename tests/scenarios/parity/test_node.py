@@ -224,7 +224,7 @@ UNDECIDED = {
 def test_filter_that_cannot_be_evaluated_flags_its_features(servers):
     shop = Shop(servers, definitions(view(UNDECIDED)))
     shop.push(amount=3, items=1, note="refund")
-    shop.push(amount=10, items=0, note="refund" + " word" * 256)
+    shop.push(amount=10, items=0, note="refund" + " word" * 820)
     wanted = {"refunds": 3, "others": 0, "dear": 1, "numbered": 0}
     wanted = {name: (value, "inexact_input") for name, value in wanted.items()} | {
         "decided": 1,
@@ -235,6 +235,46 @@ def test_filter_that_cannot_be_evaluated_flags_its_features(servers):
     shop.node.stop()
     shop.node.start().ready()
     assert shop.read() == wanted
+
+
+def test_split_takes_any_text_of_4_kib_from_the_upgrade_on(servers):
+    features = {"refunds": counting('"refund" in split(note, " ")')}
+    shop = Shop(servers, definitions(view(features), version=1), has_store=True, level=4)
+    note = "a " * 2045 + "refund"
+    shop.push(note=note)
+    shop.node.command("upgrade")
+    shop.push(note=note)
+    assert shop.read() == shop.trained() == {"refunds": 1}
+    shop.node.stop()
+    shop.node.start().ready()
+    assert shop.read() == {"refunds": 1} and shop.evaluated() == {"refunds": 2}
+
+
+def test_lists_of_a_thousand_codes_and_domains_need_the_upgrade(servers):
+    domains = json.dumps([f"mail-{number}.example.org" for number in range(1000)])
+    features = {
+        "known": counting(f"domain in {domains}"),
+        "unknown": counting(f"!(items in {list(range(-500, 1500, 2))})"),
+        "named": counting(f'split(note, " ").exists(word, word in {domains})'),
+    }
+    shop = Shop(servers, definitions(version=1), level=4)
+    assert "featuregrid upgrade" in shop.apply(text := definitions(view(features), version=1))
+    shop.node.command("upgrade")
+    shop.apply(text)
+    shop.push(email="a@mail-999.example.org", items=-498, note="see mail-0.example.org")
+    shop.push(email="a@mail-1000.example.org", items=7, note="see mail")
+    shop.push(email="a@mail-7.example.org", items=1498)
+    assert shop.read() == {"known": 2, "unknown": 1, "named": 1}
+
+
+def test_trending_item_among_four_thousand(servers):
+    trending = {"top_k": "note", "k": 1, "exact_up_to": 4096, "window": "1h"}
+    whole = {"entities": {"all": {"join_keys": []}}} | view({"trending": trending}, entity="all")
+    shop = Shop(servers, definitions(whole))
+    events = [{"user": "u1", "note": note, "ts": shop.time} for it in range(3999) for note in ("kite", f"i{it}")]
+    shop.node.command("push", "payments", "--events", servers.write_lines("sales.jsonl", events))
+    [reply] = shop.node.json("get", "v", "--as-of", text_of(shop.time + 1))
+    assert with_flags(reply) == {"trending": ["kite"]}
 
 
 def test_undecided_filter_of_a_view_flags_from_the_upgrade_on(servers):

@@ -148,14 +148,10 @@ impl KeyVersion {
         buffer: &'b mut Vec<u8>,
     ) -> Option<impl Iterator<Item = &'b [u8]> + use<'b>> {
         let arranged = self.arrange(fields, lookups);
-        let event = ProjectionInput {
-            source: self.former.as_deref().unwrap_or(source),
-            fields: arranged.as_deref().unwrap_or(fields),
-            ts: event_time.unwrap_or_default(),
-            // The place and the id do not affect a key.
-            place: RowPlace::of(0),
-            id: Ok(None),
-        };
+        let source = self.former.as_deref().unwrap_or(source);
+        let fields = arranged.as_deref().unwrap_or(fields);
+        // The place and the id do not affect a key.
+        let event = ProjectionInput::new(source, fields, event_time.unwrap_or_default(), RowPlace::of(0));
         let faults = &mut FieldFaults::default();
         encode_key(&self.part, &self.inputs, &mut RecordCells::new(&self.inputs, faults), &event, buffer).ok()?;
         let value = key::split(buffer).next().filter(|value| !value.is_empty())?;

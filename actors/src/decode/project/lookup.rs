@@ -56,7 +56,7 @@ impl LookupArguments {
         ts: Timestamp,
     ) -> Option<(Vec<u8>, TypedRequestColumns)> {
         // The place and the id do not affect the arguments.
-        let event = &ProjectionInput { source, fields, ts, place: RowPlace::of(0), id: Ok(None) };
+        let event = &ProjectionInput::new(source, fields, ts, RowPlace::of(0));
         let mut faults = FieldFaults::default();
         // A cell is a field of the event, converted to the type in which an expression reads it.
         let mut cells = RecordCells::new(&self.inputs, &mut faults);
@@ -66,7 +66,7 @@ impl LookupArguments {
 
         let mut evaluate = |value: &CompiledRequestValue| {
             cells.load(&value.needs, &self.inputs, event).ok()?;
-            let computed = value.program.run(&cells.row(ts), |cell| cell.to_value(value.of));
+            let computed = value.program.run(&cells.row(event), |cell| cell.to_value(value.of));
             TypedRequestValue::read(&(&computed).into(), value.declared)
         };
         // A request value that is not needed, or cannot be computed, is null.

@@ -71,7 +71,7 @@ impl<'a> PushedValues<'a> {
         let input = self.input();
         // A field of the wrong type becomes a bad cell, which `coalesce` may still replace, as it does for a sink.
         let _ = cells.load(&needs, &inputs, &input);
-        Some(program.run(&cells.row(input.ts), |cell| match cell {
+        Some(program.run(&cells.row(&input), |cell| match cell {
             ExpressionCell::Bad => PushedField::Invalid,
             cell => PushedField::Valid(cell.to_value(expression.of)),
         }))
@@ -80,6 +80,6 @@ impl<'a> PushedValues<'a> {
     fn input(&self) -> ProjectionInput<'a> {
         let ts = self.event.event_time.unwrap_or_default();
         // The place and the id do not affect the values.
-        ProjectionInput { source: self.source, fields: self.event.fields, ts, place: RowPlace::of(0), id: Ok(None) }
+        ProjectionInput::new(self.source, self.event.fields, ts, RowPlace::of(0))
     }
 }

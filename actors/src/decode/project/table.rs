@@ -235,7 +235,7 @@ impl CompiledField {
                 if cells.load(needs, inputs, event).is_err() {
                     return Ok(Value::Null);
                 }
-                program.run(&cells.row(event.ts), |cell| match cell {
+                program.run(&cells.row(event), |cell| match cell {
                     ExpressionCell::Bad => Err(FaultKind::OutOfRange(*of)),
                     ExpressionCell::Text(text) if text.len() > TABLE_TEXT_BYTES_MAX => Err(FaultKind::LongText),
                     cell => Ok(cell.to_value(*of)),

@@ -209,16 +209,18 @@ impl ChunkBuilder {
         let source = source_of(&self.plan, self.partition);
         self.faults.rounding.begin_event();
         let id = event_id(source, event.fields, max_before, &mut self.faults);
-        let input = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
-        if let Some(row) = row {
-            number_row(input, row);
-        }
-
         let undecided = if source.was_served_unflagged(self.partition, event.offset) {
             UndecidedRecords::Unmatched
         } else {
             UndecidedRecords::of(source, event.log_timestamp)
         };
+        let place = RowPlace::of(event.offset);
+        let split_limit = undecided.split_limit();
+        let input = &mut ProjectionInput { source, fields: event.fields, ts, place, id, split_limit };
+        if let Some(row) = row {
+            number_row(input, row);
+        }
+
         let mut accepted = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {

@@ -153,7 +153,7 @@ fn has_left_row_unchanged(decoder: &RecordDecoder, outcome: RecordOutcome) -> bo
 }
 
 fn input_of<'e>(source: &'e SourcePlan, event: &ParsedRecord<'e>) -> ProjectionInput<'e> {
-    ProjectionInput { source, fields: event.fields, ts: Timestamp(0), place: RowPlace::of(event.offset), id: Ok(None) }
+    ProjectionInput::new(source, event.fields, Timestamp(0), RowPlace::of(event.offset))
 }
 
 /// The canonical key of the row that a record changes.

@@ -213,13 +213,8 @@ impl ChangeClassifier<'_> {
     /// Determines the row that an event changes. Returns `None` if the row key or an input of `delete_if` is unusable.
     fn find_row(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> Option<ChangedRow> {
         let projector = &self.row_key.projector;
-        let input = ProjectionInput {
-            source: self.reader.source_plan(),
-            fields: event.fields,
-            ts: event.event_time.unwrap_or_default(),
-            place: RowPlace::of(event.offset),
-            id: Ok(None),
-        };
+        let ts = event.event_time.unwrap_or_default();
+        let input = ProjectionInput::new(self.reader.source_plan(), event.fields, ts, RowPlace::of(event.offset));
         Some(ChangedRow {
             key: projector.key(&input, &mut self.chunk.faults).ok()?,
             is_deleted: is_tombstone || projector.deletes(&input, &mut self.chunk.faults).ok()?,
@@ -293,8 +288,11 @@ impl ChangeClassifier<'_> {
             _ => old_time,
         };
         let place = RowPlace::of_row(new.offset, RowPlace::RETRACTION);
-        let input = ProjectionInput { source, fields: &fields, ts, place, id: Ok(None) };
         let undecided = UndecidedRecords::of(source, load_time);
+        let input = ProjectionInput {
+            split_limit: undecided.split_limit(),
+            ..ProjectionInput::new(source, &fields, ts, place)
+        };
         let faults = &mut FieldFaults::default();
         for (projector, counters) in self.chunk.projectors.iter_mut().zip(&mut self.chunk.open.views) {
             let outcome = projector.project(&input, undecided, &mut self.chunk.open.rows, faults);

@@ -170,8 +170,7 @@ impl TableClassifier<'_> {
         };
 
         let ts = dated.map_or(time, |dated| time + dated.delay);
-        let input =
-            ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id: Ok(None) };
+        let input = ProjectionInput::new(source, event.fields, ts, RowPlace::of(event.offset));
         self.chunk.faults.rounding.begin_event();
         counters.rows += 1;
         let outcome = projector.project_version(&input, change, &mut self.chunk.open.rows, &mut self.chunk.faults);

@@ -4,8 +4,8 @@
 //! length (hop) and a retention (span). A page is an entity's state in one ladder: its tiles, the raw rows that are not
 //! in a tile yet, and its position in each partition.
 
-use featuregrid_protocol::limits::{ENTITY_BYTES_MAX, ID_BYTES_MAX, ID_OFFSETS_MAX, RECORD_ROWS_MAX};
-use featuregrid_protocol::plan::{LargestPage, Plan, SourcePlan, ViewPlan};
+use featuregrid_protocol::limits::{ID_BYTES_MAX, ID_OFFSETS_MAX, RECORD_ROWS_MAX};
+use featuregrid_protocol::plan::{LargestEntity, LargestPage, Plan, SourcePlan, ViewPlan};
 use serde_json::{Value as Json, json};
 
 use crate::cli::output::table;
@@ -32,7 +32,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     });
     json!({
         "ladders": largest.pages.iter().map(page_json).collect::<Json>(), "event_ids": ids, "bytes": largest.bytes(),
-        "max_entity_bytes": ENTITY_BYTES_MAX,
+        "max_entity_bytes": LargestEntity::bytes_max(view.keys.len()),
     })
 }
 
@@ -72,7 +72,7 @@ fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
     }
 
     rows.push(row("total", None, None, Some(largest.bytes())));
-    rows.push(row("limit", None, None, Some(ENTITY_BYTES_MAX)));
+    rows.push(row("limit", None, None, Some(LargestEntity::bytes_max(view.keys.len()))));
     let source = plan.source_of(view);
     if source.event_id.is_some() {
         rows.push(row("separately: event ids of a partition", Some(ids_max(source)), Some(ID_BYTES_MAX), None));

@@ -27,6 +27,7 @@ use super::ladder::{self, WindowRequirement};
 use super::view::{ResolvedResult, ResolvedView};
 use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::format_level::FormatLevel;
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
 use crate::mutations::{Mutation, enabled};
@@ -524,7 +525,8 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
 
 fn check_entity_bytes(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors: &mut ErrorCollector) {
     let largest = LargestEntity::new(ladders, &view.measures, slack);
-    if largest.bytes() > limits::ENTITY_BYTES_MAX {
+    let bytes_max = LargestEntity::bytes_max(view.keys.len());
+    if largest.bytes() > bytes_max {
         let of_page = |page: &LargestPage| {
             let rows = match page.tile_rows {
                 0 => String::new(),
@@ -542,11 +544,12 @@ fn check_entity_bytes(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, 
             false => "",
         };
         let message = format!(
-            "an entity of this view could have {} bytes ({}, and its latest events); the limit is {}: use {lower}larger hops, shorter windows or a smaller `slack`, or move some features to another view",
+            "an entity of this view could have {} bytes ({}, and its latest events); the limit is {bytes_max}: use {lower}larger hops, shorter windows or a smaller `slack`, or move some features to another view",
             largest.bytes(),
             pages.join(" + "),
-            limits::ENTITY_BYTES_MAX
         );
         errors.add(view.name.at, message);
+    } else if largest.bytes() > limits::ENTITY_BYTES_MAX {
+        errors.require_level(FormatLevel::FIVE, view.name.at, "so large an entity");
     }
 }

@@ -69,7 +69,7 @@ pub(super) const TEXTS: [FunctionSpec; 4] = [
         &[Text; 2],
         ReturnType::List,
         OfList(ListFunction::Split),
-        "parts between the occurrences of the second text; invalid above 256 parts or 4 KiB",
+        "parts between the occurrences of the second text; invalid above 4 KiB, or above 256 parts in a feature that returns a list",
     ),
 ];
 

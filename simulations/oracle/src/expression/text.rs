@@ -1,7 +1,7 @@
 //! Parts and replacements of texts, character by character. `None` is an invalid result.
 
 use featuregrid_protocol::expression::{ExpressionFunction, character_pattern};
-use featuregrid_protocol::limits::{COMPUTED_TEXT_BYTES_MAX, LIST_ITEMS_DEFAULT};
+use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
 
 use super::ReferenceValue::{self, Number, Text};
 
@@ -42,7 +42,7 @@ pub(super) fn edit(function: &ExpressionFunction, values: &[ReferenceValue]) -> 
 }
 
 pub(super) fn split(text: &str, separator: &str) -> Option<Vec<String>> {
-    Some(parts(text, separator)).filter(|parts| fits(text) && parts.len() <= usize::from(LIST_ITEMS_DEFAULT))
+    fits(text).then(|| parts(text, separator))
 }
 
 fn substring(text: &str, start: i128, end: i128) -> Option<String> {

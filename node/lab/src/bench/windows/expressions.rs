@@ -5,7 +5,7 @@ use std::hint::black_box;
 use featuregrid_actors::expression::{
     CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs, ExpressionRow,
 };
-use featuregrid_protocol::expression::{Expression, ValueType, read};
+use featuregrid_protocol::expression::{Expression, SplitLimit, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::RandomStream;
 
@@ -137,7 +137,7 @@ fn case(
 }
 
 fn row<'r>(cells: &'r [ExpressionCell<'r>]) -> ExpressionRow<'r> {
-    ExpressionRow { cells, event_time: Timestamp(0), tally: None }
+    ExpressionRow { cells, event_time: Timestamp(0), tally: None, split_limit: SplitLimit::Long }
 }
 
 /// Sums `evaluate` over all items, `rounds` times.

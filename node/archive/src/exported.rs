@@ -52,9 +52,14 @@ impl HistoryOrigin {
     }
 }
 
-/// The history files among the files of an import, by partition.
+/// The history files among the files of an import.
 #[derive(Debug, Default)]
-pub struct ExportedHistory(BTreeMap<u32, Chain>);
+pub struct ExportedHistory {
+    /// By partition.
+    chains: BTreeMap<u32, Chain>,
+    /// Only the name of a file tells its partition, so nothing is known about the gaps around a renamed one.
+    pub has_renamed_files: bool,
+}
 
 impl ExportedHistory {
     /// # Errors
@@ -67,9 +72,12 @@ impl ExportedHistory {
 
         let mut history = Self::default();
         for path in files {
-            let Some(partition) = partition_of(&path) else { continue };
+            let Some(partition) = partition_of(&path) else {
+                history.has_renamed_files |= path.is_file() && tail_footer(&path)?.is_some();
+                continue;
+            };
             let Some(footer) = footer_of(&path)? else { continue };
-            let chain = history.0.entry(partition).or_default();
+            let chain = history.chains.entry(partition).or_default();
             let earlier = chain.range(..footer.to.next).next_back();
             ensure!(
                 earlier.is_none_or(|(_, earlier)| earlier.to.next <= footer.from.next),
@@ -83,7 +91,7 @@ impl ExportedHistory {
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.chains.is_empty() && !self.has_renamed_files
     }
 
     /// An event is at most `lateness` older than its predecessors.
@@ -102,22 +110,23 @@ impl ExportedHistory {
     #[must_use]
     pub fn gaps_of_copy(&self, partitions: u32, candidates: &[&SourcePlan], lateness: Span) -> Vec<LackingEvents> {
         let mut gaps = self.inner_gaps(candidates.iter().copied(), lateness);
-        let count = self.0.keys().next_back().map_or(0, |last| partitions.max(last + 1));
+        let count = self.chains.keys().next_back().map_or(0, |last| partitions.max(last + 1));
         gaps.extend((0..count).map(|partition| self.after_last_file(partition, lateness)));
         gaps
     }
 
     /// The gaps up to the last file of each partition.
     fn inner_gaps<'s>(&self, sources: impl IntoIterator<Item = &'s SourcePlan>, lateness: Span) -> Vec<LackingEvents> {
-        let mut gaps = Vec::from_iter(self.0.values().flat_map(|chain| unarchived(chain, lateness)));
+        let mut gaps = Vec::from_iter(self.chains.values().flat_map(|chain| unarchived(chain, lateness)));
+        gaps.extend(self.has_renamed_files.then(|| all_from(Timestamp::MIN)));
         for source in sources {
-            gaps.extend(self.0.iter().flat_map(|(partition, chain)| unread(source, *partition, chain, lateness)));
+            gaps.extend(unread(source, &self.chains, lateness));
         }
         gaps
     }
 
     fn last_link(&self, partition: u32) -> Option<HistoryLink> {
-        Some(self.0.get(&partition)?.values().next_back()?.to)
+        Some(self.chains.get(&partition)?.values().next_back()?.to)
     }
 
     fn after_last_file(&self, partition: u32, lateness: Span) -> LackingEvents {
@@ -142,14 +151,19 @@ fn partition_of(path: &Path) -> Option<u32> {
 
 /// `None` if another tool has written the file.
 fn footer_of(path: &Path) -> std::io::Result<Option<HistoryFileMetadata>> {
+    match tail_footer(path)? {
+        Some(footer) => Ok(Some(footer)),
+        None => Ok(check_footer(&std::fs::read(path)?.into()).ok()),
+    }
+}
+
+/// Like [`footer_of`], but also `None` if the footer is unusually large.
+fn tail_footer(path: &Path) -> std::io::Result<Option<HistoryFileMetadata>> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
     let mut tail = Vec::new();
     file.read_to_end(&mut tail)?;
-    match check_footer(&tail.into()) {
-        Ok(footer) => Ok(Some(footer)),
-        Err(_) => Ok(check_footer(&std::fs::read(path)?.into()).ok()),
-    }
+    Ok(check_footer(&tail.into()).ok())
 }
 
 /// The events before the first file, in lost files and in placeholders.
@@ -173,15 +187,17 @@ fn unarchived(chain: &Chain, lateness: Span) -> Vec<LackingEvents> {
 }
 
 /// The events that the source has never read: those that its topic had deleted, and those in the gaps of resumes.
-fn unread(source: &SourcePlan, partition: u32, chain: &Chain, lateness: Span) -> Vec<LackingEvents> {
+fn unread(source: &SourcePlan, chains: &BTreeMap<u32, Chain>, lateness: Span) -> Vec<LackingEvents> {
     let mut gaps = Vec::new();
     if source.past.newest_deleted > Timestamp::MIN {
         gaps.push(LackingEvents { oldest: Timestamp::MIN, newest: source.past.newest_deleted });
     }
     for gap in &source.stream().gaps {
-        let Some(end) = gap.ends.get(&partition) else { continue };
-        let before = chain.values().rfind(|file| file.to.next < *end).map_or(Timestamp::MIN, |file| file.to.max);
-        gaps.push(LackingEvents { oldest: earliest_after(before, lateness), newest: gap.newest });
+        for (partition, end) in &gap.ends {
+            let last_file = chains.get(partition).and_then(|chain| chain.values().rfind(|file| file.to.next < *end));
+            let before = last_file.map_or(Timestamp::MIN, |file| file.to.max);
+            gaps.push(LackingEvents { oldest: earliest_after(before, lateness), newest: gap.newest });
+        }
     }
     gaps
 }

@@ -23,7 +23,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportId, ImportIndex};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
@@ -119,10 +119,13 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     print_warnings(&files.prepared.warnings);
 
     let check_request = dry_run_request(&arguments, &files)?;
-    let PreparedFiles { prepared, allowed_lateness, .. } = files;
+    let PreparedFiles { prepared, declared, .. } = files;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let mut waiting = arguments.waiting;
     let checked = call_after_backfills(&mut client, &check_request, &mut waiting.wait).await?;
+    if waiting.wait != arguments.waiting.wait {
+        require_same_times(&arguments, &declared).await?;
+    }
 
     // `last_erasure` identifies the cluster's latest erasure, and is 0 if there was none.
     let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..check_request };
@@ -133,7 +136,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 
     let mut report = report(&prepared.counts, &checked);
     if *output == OutputFormat::Table {
-        show_check(&arguments, &prepared.counts, &request, &checked, allowed_lateness);
+        show_check(&arguments, &prepared.counts, &request, &checked, declared.allowed_lateness);
     } else {
         show_check_as_json(&arguments, &checked, erased_in_dry_run, &mut report);
     }
@@ -186,6 +189,17 @@ async fn call_after_backfills(
     }
 }
 
+/// Fails if the backfill that the command has waited for has changed how the times of the files are read.
+async fn require_same_times(arguments: &ImportArguments, before: &SourcePlan) -> anyhow::Result<()> {
+    let (plan, level) = super::definitions::running(&arguments.address).await?;
+    let now = &plan.sources[find_source(&plan, level, &arguments.source)?];
+    let is_same =
+        now.event_timestamp == before.event_timestamp && now.format == before.format && now.explode == before.explode;
+    let refusal = format!("`{}` was redefined while the import waited, and nothing was imported; repeat it", now.name);
+    ensure!(is_same, ClassifiedError::refused(refusal));
+    Ok(())
+}
+
 /// The request with which the cluster checks the import before any file is uploaded.
 fn dry_run_request(arguments: &ImportArguments, files: &PreparedFiles) -> anyhow::Result<ImportRequest> {
     let PreparedFiles { ref prepared, from, ref history_gaps, .. } = *files;
@@ -218,7 +232,8 @@ struct PreparedFiles {
     from: Timestamp,
     /// What the files lack, if they are an event history.
     history_gaps: Option<Vec<LackingEvents>>,
-    allowed_lateness: Span,
+    /// The source as it was defined when the files were read.
+    declared: SourcePlan,
 }
 
 /// Validates the arguments against the cluster, then reads and sorts the files.
@@ -237,8 +252,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         }
         None => ArrivalTimes::Ignored,
     };
-    let declared = &plan.sources[source];
-    let allowed_lateness = declared.allowed_lateness;
+    let declared = plan.sources[source].clone();
 
     // Take earlier imports from the status, because the plan lacks them if the caller has limited rights.
     let status = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner();
@@ -256,7 +270,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         notation: TableNotation { arrivals, ..arguments.format.notation() },
     };
     let read = |downloads: &BucketFiles| {
-        let history = HistoryCheck::open(&arguments.files);
+        let history = HistoryCheck::open(&arguments.files)?;
         let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES"));
         let paths = paths.collect::<Result<Vec<_>, _>>()?;
         let history_gaps = history.gaps(&paths, &plan, source, partitions)?;
@@ -264,7 +278,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
         let mut prepared = PreparedImport::read(&Arc::new(plan), source, paths, &options, progress)?;
         downloads.restore_urls(&mut prepared.warnings);
-        Ok(PreparedFiles { prepared, from, history_gaps, allowed_lateness })
+        Ok(PreparedFiles { prepared, from, history_gaps, declared })
     };
     tokio::task::block_in_place(|| BucketFiles::with(read))
 }

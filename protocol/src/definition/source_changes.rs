@@ -137,7 +137,14 @@ fn resume(plan: &mut Plan, id: SourceId, resumption: &Resumption, at: &Activatio
 
     let mut gap = SourceGap { newest: newest_lost.unwrap_or(Timestamp::MIN), ends: [].into() };
     for (number, resumed) in &partitions {
-        let Continuation::Skip { position, .. } = &resumed.continuation else { continue };
+        let position = match &resumed.continuation {
+            Continuation::Skip { position, .. } => position,
+            // A partition that continues without a skip may still lack the last records of its old topic.
+            Continuation::From(offsets) => {
+                gap.ends.insert(*number, *offsets.start());
+                continue;
+            }
+        };
         let Some(partition) = PartitionId::of(id, *number) else { continue };
         // A replica may have seen a later event than all snapshots.
         let seen = at.maxima.get(&partition).copied().unwrap_or(Timestamp::MIN);

@@ -69,7 +69,7 @@ pub struct TopicBinding {
 pub struct SourceGap {
     /// An upper bound on the times of the lost events.
     pub newest: Timestamp,
-    /// The offset after the gap, by the number of each affected partition.
+    /// The offset after the gap, by partition number.
     pub ends: BTreeMap<u32, Offset>,
 }
 

@@ -221,6 +221,8 @@ def test_histories_of_several_old_sources_are_imported_as_advised(servers, kafka
     oldest, newer = re.search(r"(history/source=clicks), and with --append (history/source=\S+)", advice).groups()
 
     first_import = ["import", "clicks", shop.folder / oldest, "--complete", "--allow-gap", "--until"]
+    both = [shop.folder / oldest, shop.folder / newer]
+    assert "--append" in refusal(node, "import", "clicks", *both, "--until", limits[1])
     assert "lacks events from" in node.command(*first_import, limits[1], *WAIT).stderr, "the folder ends before"
     assert "lacks events" not in node.command(*first_import, limits[0], *WAIT).stderr
     assert read(node, "clicked") == 3 and is_partial(node, "clicked")
@@ -281,6 +283,11 @@ def test_history_of_another_cluster_and_its_copies_are_checked(servers, kafka, m
     assert is_flagged_after(copy), "the same rows do not show that the quiet partitions are complete"
     node.command("import", "clicks", history, "--until", limit, "--complete", *WAIT)
     assert not is_partial(node, "clicked")
+
+    (renamed := servers.path("renamed")).mkdir()
+    for number, file in enumerate(history.glob("**/*.parquet")):
+        shutil.copy(file, renamed / f"part{number}.parquet")
+    assert is_flagged_after(renamed)
 
     for folder in (history, copy):
         files = sorted(folder.glob("**/00001-*.parquet"))

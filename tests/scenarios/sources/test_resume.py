@@ -7,12 +7,14 @@ from confluent_kafka import Producer
 
 from clusters import Cluster, balanced
 from kafka_topics import Topic, halted, millis
+from past_payments import iso
 from servers import WAIT, featuregrid, until
 from two_topics import (
     HISTORY,
     USERS,
     TwoTopics,
     await_count,
+    await_fault,
     await_state,
     erase,
     is_partial,
@@ -246,6 +248,38 @@ def test_training_set_flags_a_gap_that_the_history_has_not_reached(servers, kafk
         "training-set", shop.file, "--events", shop.folder, "--spine", spine, "--features", "again", "-o", table
     )
     assert json.loads(table.read_text())["flags"] == {"n": ["partial_coverage"]}
+
+
+def test_unknown_end_of_the_old_topic_flags_training_sets_and_imports(servers, kafka):
+    shop = TwoTopics(servers, kafka, DERIVED)
+    node = shop.node(*HISTORY)
+    mirror = shifted_topic(kafka, "clicks_v2")
+    send(shop.clicks)
+    await_count(node, "again", 1)
+    node.command("snapshot", "wait", *WAIT)
+    copy(shop.clicks.records(), mirror)
+    shop.clicks.delete()
+    await_fault(node, "clicks")
+    node.command("sources", "stop", "clicks")
+    file = move(shop, node, mirror)
+    [[resumed]] = (it["sources"] for it in node.json("sources", "resume", "clicks", "--allow-gap"))
+    assert {(it["basis"], it["gap"]) for it in resumed["partitions"]} == {("mirror", True)}
+    send(mirror)
+    await_count(node, "again", 2)
+
+    limit = millis()
+    spine = servers.write("spine.jsonl", json.dumps({"user": "u1", "as_of": limit}))
+    for view in ("clicked", "again"):
+        table = servers.path("table.jsonl")
+        featuregrid(
+            "training-set", file, "--events", shop.folder, "--spine", spine, "--features", view, *WAIT, "-o", table
+        )
+        assert json.loads(table.read_text())["flags"] == {"n": ["partial_coverage"]}
+
+    other = servers.node(*shop.flags(f"file://{servers.path('new')}")[2:], "--definitions", file, *HISTORY).ready()
+    history = shop.folder / "history/source=clicks"
+    other.command("import", "clicks", history, "--until", iso(limit / 1000), "--complete", "--allow-gap", *WAIT)
+    assert is_partial(other, "clicked")
 
 
 def test_mirror_that_is_behind_repeats_nothing(servers, kafka):

@@ -133,11 +133,13 @@ fn resume_options(request: &v1::ResumeSourcesRequest) -> Result<ResumeOptions, C
 
 fn describe_resumed(plan: &Plan, resumed: &ResumedSource) -> v1::ResumedSource {
     let SourcePlan { name, topic, .. } = &plan.sources[resumed.source];
+    // If no partition explains the loss, the end of the old topic is unknown.
+    let may_lack_end = resumed.newest_lost.is_some() && resumed.partitions.values().all(|it| !it.basis.has_gap());
     let partitions = resumed.partitions.iter().map(|(partition, decision)| v1::ResumedPartition {
         partition: *partition,
         basis: decision.basis.name().to_owned(),
         kafka_offset: decision.kafka_offset,
-        has_gap: decision.basis.has_gap(),
+        has_gap: decision.basis.has_gap() || may_lack_end,
     });
     v1::ResumedSource {
         name: name.clone(),

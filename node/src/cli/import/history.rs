@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use featuregrid_actors::backfill::LackingEvents;
 use featuregrid_archive::HistoryReader;
 use featuregrid_archive::exported::{ExportedHistory, HistoryOrigin};
@@ -15,20 +16,29 @@ use crate::cli::store::settings_from_url;
 
 const FOLDER: &str = "/history/source=";
 const COPY_WARNING: &str = "the files are an event history outside a store that can be read, so each partition counts as complete only up to its last event, and a gap from `sources resume` in another cluster is not detected; if possible, import the folder history/source=NAME in its store";
+const RENAMED_WARNING: &str =
+    "files of an event history were renamed, so their gaps cannot be found; import them under their original names";
 
 /// `None` unless the arguments name the history of one source in one store.
 pub(super) struct HistoryCheck(Option<HistoryOrigin>);
 
 impl HistoryCheck {
     /// Blocks. Must precede the download of the files.
-    pub(super) fn open(arguments: &[String]) -> Self {
+    pub(super) fn open(arguments: &[String]) -> anyhow::Result<Self> {
         let folders = BTreeSet::from_iter(arguments.iter().filter_map(|argument| folder_of(argument)));
-        let [(url, name)] = &Vec::from_iter(folders)[..] else { return Self(None) };
+        // A source that replaces another has its name and a number, and may have the same events at other offsets.
+        let sources = BTreeSet::from_iter(folders.iter().map(|(url, name)| (url, name.split('.').next())));
+        ensure!(
+            sources.len() == folders.len(),
+            "the histories of a source and of its replacement overlap, so events would count twice; import one at a time, the later ones with --append"
+        );
+
+        let [(url, name)] = &Vec::from_iter(folders)[..] else { return Ok(Self(None)) };
         // The reader has a runtime of its own, which must not begin or end on a thread of another one.
         let read = || HistoryOrigin::read(&HistoryReader::open(&settings_from_url(url, "FILES")?)?, name);
         let origin = std::thread::scope(|scope| scope.spawn(read).join());
         // The user may be allowed to read only the history. The warning of `gaps` covers that.
-        Self(origin.ok().and_then(Result::ok).flatten())
+        Ok(Self(origin.ok().and_then(Result::ok).flatten()))
     }
 
     /// `None` if the files are no event history. `partitions` is their number in the topic of `source`.
@@ -42,6 +52,9 @@ impl HistoryCheck {
         let history = ExportedHistory::read(paths)?;
         if history.is_empty() {
             return Ok(None);
+        }
+        if history.has_renamed_files {
+            print_warnings(&[RENAMED_WARNING.to_owned()]);
         }
         let source = &plan.sources[source];
         if let Some(origin) = &self.0 {

@@ -19,7 +19,7 @@ const BITS_PER_TIER: u32 = 4;
 /// The copies that were found in one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionCopies {
-    /// A lower bound. An event counts once for each of its keys.
+    /// An event counts once for each of its keys, and only if it was in the table.
     pub count: u64,
     /// The last pair that was found.
     pub example: [Position; 2],
@@ -35,7 +35,7 @@ impl PartitionCopies {
     pub fn warning(self, source: &SourcePlan) -> String {
         let [one, other] = self.example.map(|at| format!("partition {} offset {}", at.partition.number(), at.offset));
         format!(
-            "`{}` has copies of events in different partitions, which count twice despite their `event_id` (at least {}, such as {one} and {other}); let producers and pushes use the same record key and partitioner, and add no partitions while they retry; `distinct_count` of the id ignores copies",
+            "`{}` has copies of events in different partitions, which count twice despite their `event_id` ({} found, such as {one} and {other}); let producers and pushes use the same record key and partitioner, and add no partitions while they retry; `distinct_count` of the id ignores copies",
             source.name, self.count
         )
     }

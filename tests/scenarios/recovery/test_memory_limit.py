@@ -22,7 +22,6 @@ sources:
     format: json
     fields: { user: user, note: { path: note, type: text } }
     event_timestamp: ts
-    allowed_lateness: 1h
 feature_views:
   paid: { entity: user, source: payments, features: { n: { count: true, window: 1d } } }
 """
@@ -46,7 +45,8 @@ def start(servers, *parts, env=None):
 
 
 def push(servers, node, count, users, note=lambda _: "ab"):
-    events = ({"user": f"u{it % users}", "note": note(it), "ts": millis(-60)} for it in range(count))
+    time = millis(-60)
+    events = ({"user": f"u{it % users}", "note": note(it), "ts": time} for it in range(count))
     node.command("push", "payments", "--events", servers.write_lines("events.jsonl", events))
 
 
@@ -99,7 +99,7 @@ def test_advised_number_of_entities_is_served(servers):
     pages = {
         "entity": "user",
         "source": "payments",
-        "features": {"pages": {"last_n": "note", "n": 500, "window": "1d"}},
+        "features": {"pages": {"last_n": "note", "n": 500, "window": "lifetime"}},
     }
     node = start(servers, {"feature_views": {"seen": pages}})
     push(servers, node, 20_000, 40, lambda it: f"{it:0100d}")

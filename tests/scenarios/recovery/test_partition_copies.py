@@ -11,7 +11,12 @@ from servers import until
 DEFINITIONS = """project: shop
 entities: { user: { join_keys: [user] } }
 sources:
-  payments: { kafka: { topic: payments }, format: json, fields: { user: user, id: id }, event_timestamp: ts, event_id: id }
+  payments:
+    kafka: { topic: payments }
+    format: json
+    fields: { user: user, id: { path: id, type: text } }
+    event_timestamp: ts
+    event_id: id
 feature_views:
   paid:
     entity: user

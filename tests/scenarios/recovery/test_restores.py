@@ -75,7 +75,7 @@ def test_sinks_continue_after_a_restore(servers, kafka):
     restored.restart(restored[1])
     shop.pay(4, others)
     assert shop.sent() == dict.fromkeys(others, 4) | {"u0": 2}
-    assert read(restored[2], "paid") == 4 and shop.redis("GET", "u0:n") in ("", "0")
+    assert [read(restored[2], "paid", user=user) for user in ("u0", "u1")] == [0, 4]
     assert not [it for node in restored for it in node.status()["obstacles"] if it["cause"] == "sink"]
 
 

@@ -521,6 +521,13 @@ impl OwnershipEngine {
         self.defer_effects_on_error(result, effects)
     }
 
+    /// Cancels the transfer of an owned range, if its target is still catching up.
+    pub fn cancel_preparing(&mut self, now: MonotonicTime, range: RangeId) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, out| {
+            engine.with_range(now, range, |ownership, _| ownership.cancel_preparing(out));
+        })
+    }
+
     /// Commits a snapshot of an owned range.
     pub fn commit(
         &mut self,

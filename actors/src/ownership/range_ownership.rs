@@ -294,6 +294,14 @@ impl RangeOwnership {
         Ok(())
     }
 
+    /// Cancels an outgoing transfer whose target is still catching up.
+    pub fn cancel_preparing(&mut self, out: &mut Vec<OwnershipEffect>) {
+        if let Some(source) = self.outgoing_transfer().filter(|source| source.phase() == TransferPhase::Preparing) {
+            source.cancel(out);
+            self.active_transfer = None;
+        }
+    }
+
     /// Starts to upload a periodic snapshot and to add it to the manifest.
     pub fn commit(
         &mut self,
@@ -650,10 +658,7 @@ impl RangeOwnership {
                 source.enter(now, TransferPhase::Cutting);
                 out.push(OwnershipEffect::Cut { range });
             }
-            TransferPhase::Preparing if overdue => {
-                source.cancel(out);
-                self.active_transfer = None;
-            }
+            TransferPhase::Preparing if overdue => self.cancel_preparing(out),
             TransferPhase::Cutting if is_uploaded && context.leased => {
                 source.enter(now, TransferPhase::Releasing);
                 out.push(OwnershipEffect::StopEffects { range });

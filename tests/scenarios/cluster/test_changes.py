@@ -34,6 +34,16 @@ def test_no_read_fails_while_nodes_join_drain_move_ranges_and_restart(servers, k
     report(**{f"read_{name}": value for name, value in load.report["latency_ms"].items()})
 
 
+def test_drain_continues_when_the_target_of_its_ranges_fails(servers, kafka, s3):
+    cluster = payments_cluster(servers, kafka, s3.url, prefill=10)
+    balanced(cluster)
+    failing, drained, remaining = cluster
+    failing.kill()
+    # The drained node still takes the killed one for alive, and begins to transfer ranges to it.
+    drained.command("drain", "--wait", "5m")
+    assert not cluster.ranges_of(drained, remaining)
+
+
 def test_definitions_change_while_two_nodes_are_killed_and_while_a_partition_is_added(servers, kafka, s3):
     cluster = payments_cluster(servers, kafka, s3.url)
     more = servers.write("more.yaml", FRAUD.read_text() + "      tries: { count: true, windows: [24h] }\n")

@@ -126,6 +126,7 @@ impl Rebalancer {
         let desired = self.desired_ranges(now, &ranges, claims, |range| engine.manifest(range).is_some());
         let to_claim = if self.may_claim { desired } else { RangeSet::default() };
         effects.extend(engine.set_desired(now, &to_claim));
+        effects.extend(self.cancel_transfers_to_failed_nodes(now, &ranges, engine));
         effects.extend(self.start_transfers(now, &ranges, engine));
 
         self.settled = self.has_nothing_to_do(&ranges, engine).then(|| claims.clone());
@@ -290,6 +291,25 @@ impl Rebalancer {
             let since = *self.unknown_blockers.entry(incarnation).or_insert(now);
             if self.has_restarted(incarnation) || now - since >= UNKNOWN_OWNER_TIMEOUT {
                 effects.extend(engine.report_down(now, incarnation));
+            }
+        }
+        effects
+    }
+
+    /// A failed target never catches up. Until its deadline, the transfer would keep the range from another target. The
+    /// later phases of a transfer have short deadlines.
+    fn cancel_transfers_to_failed_nodes(
+        &self,
+        now: MonotonicTime,
+        ranges: &[RangeId],
+        engine: &mut OwnershipEngine,
+    ) -> Vec<OwnershipEffect> {
+        let mut effects = Vec::new();
+        for &range in ranges {
+            let transfer = engine.ownership(range).and_then(RangeOwnership::outgoing_transfer);
+            if transfer.is_some_and(|source| source.phase() == TransferPhase::Preparing && !self.is_alive(source.to()))
+            {
+                effects.extend(engine.cancel_preparing(now, range));
             }
         }
         effects

@@ -1894,7 +1894,7 @@ type PushRequest struct {
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
-	// The record key, which determines the partition. Defaults to the join key of the first view that accepts the event.
+	// The record key, which determines the partition. Defaults to the join key of the oldest view that takes the event.
 	// Set it if your producers use another key, so that duplicates of an event reach the same partition.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.

@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka.admin import NewPartitions
 
 from kafka_topics import Topic, millis
-from servers import until
+from servers import WAIT, until
 
 DEFINITIONS = """project: shop
 entities: { user: { join_keys: [user] } }
@@ -45,3 +45,24 @@ def test_retry_after_added_partitions_is_reported(servers, kafka):
     [warning] = node.status()["warnings"]
     assert "partition 0 offset" in warning and "partition 1 offset" in warning and "same record key" in warning
     assert 0 < node.metric("featuregrid_partition_copies_total") <= 20
+
+
+@pytest.mark.quick
+def test_added_view_does_not_change_the_key_of_pushed_records(servers, kafka):
+    topic = Topic(kafka, name="orders")
+    text = """project: shop
+entities: { user: { join_keys: [user] }, shop: { join_keys: [shop] } }
+sources:
+  orders: { kafka: { topic: orders }, format: json, fields: { user: user, shop: shop }, event_timestamp: ts }
+feature_views:
+  spend: { entity: user, source: orders, features: { n: { count: true, window: 1d } } }
+"""
+    node = servers.node("--definitions", servers.write("shop.yaml", text), "--brokers", kafka.address).ready()
+    added = "  by_shop: { entity: shop, source: orders, features: { n: { count: true, window: 1d } } }\n"
+    event = json.dumps({"user": "u1", "shop": "s1", "ts": millis()})
+    node.command("push", "orders", event)
+    node.command("apply", servers.write("shop.yaml", text + added), *WAIT)
+    node.command("push", "orders", event)
+    assert node.stop() == 0
+    node.start().ready().command("push", "orders", event)
+    assert [record.key() for record in topic.records()] == [b"u1"] * 3

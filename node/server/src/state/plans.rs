@@ -11,7 +11,7 @@ use featuregrid_actors::ownership::control::{ActivationHistory, ActiveEntry, Sto
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::plan::{DeclaredPlaces, Plan};
+use featuregrid_protocol::plan::{DeclaredPlaces, Plan, ViewSeniority};
 use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,8 +24,22 @@ pub struct PlanRegistry {
     level: Mutex<FormatLevel>,
     entries: Mutex<BTreeMap<ControlIndex, Arc<ActiveEntry>>>,
     index_at_start: ControlIndex,
-    /// A cache, with the revision of the definitions for which it holds.
-    places: Mutex<Option<(ControlIndex, Arc<DeclaredPlaces>)>>,
+    places: HistorySummary<DeclaredPlaces>,
+    seniority: HistorySummary<ViewSeniority>,
+}
+
+/// Caches a value that is computed from all plans, with the revision of the definitions for which it holds.
+#[derive(Debug, Default)]
+struct HistorySummary<T>(Mutex<Option<(ControlIndex, Arc<T>)>>);
+
+impl<T> HistorySummary<T> {
+    fn get(&self, history: &ActivationHistory, compute: impl FnOnce(Vec<&Plan>) -> T) -> Arc<T> {
+        let revision = history.latest().plan.revision();
+        let mut cached = self.0.lock();
+        cached.take_if(|(known, _)| *known != revision);
+        let plans = || history.iter().map(|activation| &*activation.plan).collect();
+        Arc::clone(&cached.get_or_insert_with(|| (revision, Arc::new(compute(plans())))).1)
+    }
 }
 
 impl PlanRegistry {
@@ -39,7 +53,8 @@ impl PlanRegistry {
             level: Mutex::new(FormatLevel::NEWEST),
             entries: Mutex::default(),
             index_at_start: ControlIndex(0),
-            places: Mutex::default(),
+            places: HistorySummary::default(),
+            seniority: HistorySummary::default(),
         }
     }
 
@@ -51,7 +66,8 @@ impl PlanRegistry {
             level: Mutex::new(log.position().level),
             entries: Mutex::new(log.entries.clone()),
             index_at_start: log.history.latest().index,
-            places: Mutex::default(),
+            places: HistorySummary::default(),
+            seniority: HistorySummary::default(),
         }
     }
 
@@ -74,12 +90,11 @@ impl PlanRegistry {
 
     /// Which objects have first declared each topic and each path.
     pub(crate) fn places(&self) -> Arc<DeclaredPlaces> {
-        let history = self.history();
-        let revision = history.latest().plan.revision();
-        let mut cached = self.places.lock();
-        cached.take_if(|(known, _)| *known != revision);
-        let plans = history.iter().map(|activation| &*activation.plan);
-        Arc::clone(&cached.get_or_insert_with(|| (revision, Arc::new(DeclaredPlaces::of(plans)))).1)
+        self.places.get(&self.history(), |plans| DeclaredPlaces::of(plans))
+    }
+
+    pub(crate) fn seniority(&self) -> Arc<ViewSeniority> {
+        self.seniority.get(&self.history(), |plans| ViewSeniority::of(plans))
     }
 
     /// The format level in force, which determines the data formats that nodes may use. The level can rise while the

@@ -16,7 +16,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
-use featuregrid_protocol::plan::{FeaturePlan, MeasureType, Plan, RecordPart, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{FeaturePlan, MeasureType, Plan, RecordPart, SourcePlan, ViewPlan, ViewSeniority};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
@@ -71,13 +71,18 @@ pub(super) struct CheckedEvent {
 pub(super) struct EventChecker {
     plan: Arc<Plan>,
     decoder: RecordDecoder,
+    seniority: Arc<ViewSeniority>,
 }
 
 impl EventChecker {
-    pub(super) fn new(plan: &Arc<Plan>, source: SourceId) -> Self {
+    pub(super) fn new(node: &Node, plan: &Arc<Plan>, source: SourceId) -> Self {
         let partition = PartitionId::of(source, 0).unwrap_or_default();
         let decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-        Self { plan: Arc::clone(plan), decoder: decoder.without_row_view().without_erasures() }
+        Self {
+            plan: Arc::clone(plan),
+            decoder: decoder.without_row_view().without_erasures(),
+            seniority: node.plans.seniority(),
+        }
     }
 
     fn as_raw<'r>(&self, new: &'r NewRecord) -> RawRecord<'r> {
@@ -149,13 +154,27 @@ impl EventChecker {
         }
 
         // If a field reads the record key, a default key would become that field's value.
-        if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
-            new.key = default_key(decoder, &chunk);
+        if new.key.is_none() && !reads(self.decoder.source_plan(), RecordPart::Key) {
+            new.key = self.default_key(&chunk);
         }
 
         let mut warnings = warning.map_or_else(|| left_out_warnings(&self.plan, &chunk), |warning| vec![warning]);
-        warnings.extend(rounding.lines(decoder.source_plan()));
+        warnings.extend(rounding.lines(self.decoder.source_plan()));
         Ok(CheckedEvent { chunk, times, warnings })
+    }
+
+    /// The record key for the event that was just decoded into `chunk`. The key is the row key if the source has one,
+    /// and otherwise the entity key of the oldest view, preferring views with join keys.
+    fn default_key(&self, chunk: &DecodedChunk) -> Option<Vec<u8>> {
+        if let Some(changed) = self.decoder.changed_row() {
+            return Some(producer_key(&changed.key[..]));
+        }
+        let row = chunk.rows.iter().min_by_key(|row| {
+            let rank = self.plan.views.get(usize::from(row.head.view)).map(|view| self.seniority.rank(view));
+            // The row that triggers a sink has no view.
+            (row.key == key::KEYLESS, rank.is_none(), rank)
+        })?;
+        Some(producer_key(row.key))
     }
 
     /// Passes the fields of a checked record to `inspect`, if its list of `explode` has no rows.
@@ -203,17 +222,6 @@ fn left_out_warnings(plan: &Plan, chunk: &DecodedChunk) -> Vec<String> {
         ))
     });
     warnings.collect()
-}
-
-/// The record key for the event that was just decoded into `chunk`. The key is the row key if the source has one, and
-/// otherwise the first entity key, preferring views with join keys.
-fn default_key(decoder: &RecordDecoder, chunk: &DecodedChunk) -> Option<Vec<u8>> {
-    if let Some(changed) = decoder.changed_row() {
-        return Some(producer_key(&changed.key[..]));
-    }
-    let with_join_keys = chunk.rows.iter().find(|row| row.key != key::KEYLESS);
-    let row = with_join_keys.or_else(|| chunk.rows.iter().next())?;
-    Some(producer_key(row.key))
 }
 
 /// The join key as producers write it: the text of its only part, or the canonical bytes of several.

@@ -67,7 +67,7 @@ impl DecodedEvent {
         described: DescribedRows,
         deadline: Instant,
     ) -> Result<Self, Status> {
-        let mut checker = EventChecker::new(plan, new.source);
+        let mut checker = EventChecker::new(node, plan, new.source);
         checker.load_schemas(node, new, deadline).await?;
 
         let source = &plan.sources[new.source];

@@ -144,7 +144,7 @@ async fn check(
 
     let mut batch = CheckedBatch::default();
     batch.reply.deprecations = super::deprecations(plan, &request.source);
-    let mut checker = EventChecker::new(plan, source);
+    let mut checker = EventChecker::new(node, plan, source);
     for (index, event) in (0..).zip(request.events) {
         if index % CHECKS_PER_TURN == 0 {
             tokio::task::yield_now().await;

@@ -249,9 +249,8 @@ impl PlaceRights<'_> {
         if self.shared.covers(place) {
             return Ok(());
         }
-        self.check_allowed(place, &reader)?;
         if self.declared.opens(place, self.define) {
-            return Ok(());
+            return self.check_allowed(place, &reader);
         }
         Err(format!(
             "use {place} for {reader}, because an object of others has declared that first; ask for a grant of `read` with `{}`",

@@ -204,4 +204,10 @@ impl Plan {
     pub fn sink(&self, name: &str) -> Option<&std::sync::Arc<SinkPlan>> {
         self.sinks.iter().find(|sink| sink.name == name)
     }
+
+    /// The topic to which exactly-once sinks commit their positions.
+    #[must_use]
+    pub fn positions_topic(&self) -> String {
+        format!("featuregrid-{}-positions", self.project)
+    }
 }

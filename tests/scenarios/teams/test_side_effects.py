@@ -78,13 +78,15 @@ def test_empty_file_and_line_break_in_a_flag_are_named(servers):
     assert "line break" in featuregrid("serve", "--var", "A=1\nB=2", check=False).stderr
 
 
-def test_team_cannot_use_the_topic_of_dead_letters(servers, kafka):
+def test_team_cannot_use_the_topics_of_dead_letters_and_positions(servers, kafka):
     Topic(kafka, name="payments")
     environment = limited_to_platform(access := Access(servers))
     node = access.node("--brokers", kafka.address, "--dead-letters", "dead", definitions=file_of(servers, PLATFORM))
-    copy = edited(PLATFORM["sources"]["payments"], {"kafka.topic": "dead"})
-    file = file_of(servers, edited(PLATFORM, {"sources.copy": copy}))
-    assert "dead letters of all sources" in refusal(node, "apply", "--only", file, env=environment)
+    positions = Topic(kafka, name="featuregrid-shop-positions").name
+    for topic, contents in [("dead", "dead letters of all sources"), (positions, "positions of all")]:
+        copy = edited(PLATFORM["sources"]["payments"], {"kafka.topic": topic})
+        file = file_of(servers, edited(PLATFORM, {"sources.copy": copy}))
+        assert contents in refusal(node, "apply", "--only", file, env=environment)
 
 
 def test_error_about_a_joined_view_lists_no_view_of_others(servers):

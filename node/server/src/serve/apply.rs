@@ -246,7 +246,10 @@ impl ApplyAttempt<'_> {
     fn check_target(self, target: &Plan) -> Result<(), Status> {
         self.check_rights(|limits| {
             limits.check_effects(self.served, target)?;
-            self.check_dead_letter_topic(target)?;
+            if let Some(topic) = &self.node.dead_letter_topic {
+                self.check_reserved_topic(target, topic, "the dead letters of all sources")?;
+            }
+            self.check_reserved_topic(target, &target.positions_topic(), "the positions of all exactly-once sinks")?;
             limits.check_former_names(
                 &Vec::from_iter(self.node.plans.history().iter().map(|activation| &*activation.plan)),
                 target,
@@ -333,27 +336,23 @@ impl ApplyAttempt<'_> {
         check(ChangeRights { define: &define, read: read.as_deref() }).map_err(|action| self.rights.denial(action))
     }
 
-    /// Refuses new sources and sinks on the dead-letter topic. The topic contains records of all sources, so a caller
-    /// with limited rights must not use it.
-    fn check_dead_letter_topic(self, target: &Plan) -> Result<(), String> {
-        let Some(topic) = &self.node.dead_letter_topic else { return Ok(()) };
+    /// Refuses new sources and sinks on a topic that the nodes use for the objects of all teams.
+    fn check_reserved_topic(self, target: &Plan, topic: &str, contents: &str) -> Result<(), String> {
         let users = |plan: &Plan| -> BTreeSet<String> {
             let sinks = plan
                 .sinks
                 .iter()
-                .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(kafka) if kafka.topic == *topic));
+                .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(kafka) if kafka.topic == topic));
             let sources = plan
                 .sources
                 .iter()
                 // A derived source does not read the topic itself, and a pending one is not in force.
-                .filter(|source| source.topic == *topic && !source.is_derived() && !source.past.is_pending);
+                .filter(|source| source.topic == topic && !source.is_derived() && !source.past.is_pending);
             sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
         };
 
         match users(target).difference(&users(self.served)).next() {
-            Some(name) => {
-                Err(format!("use topic `{topic}` for `{name}`, because it has the dead letters of all sources"))
-            }
+            Some(name) => Err(format!("use topic `{topic}` for `{name}`, because it has {contents}")),
             None => Ok(()),
         }
     }

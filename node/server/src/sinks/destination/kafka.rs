@@ -59,7 +59,7 @@ impl KafkaSink {
         fence: &BTreeSet<NodeId>,
     ) -> anyhow::Result<Vec<CommittedPositions>> {
         let cluster = cluster(context, None)?;
-        let topic = positions_topic(context);
+        let topic = context.services.router.plan().positions_topic();
         let mut current = self.producer.lock();
         *current = None;
 
@@ -162,7 +162,7 @@ impl KafkaSink {
                 let headers = Vec::from_iter(positions.binding.map(|binding| (BINDING_HEADER, binding.to_string())));
                 let message = SinkMessage { key, payload: codec::encode(&positions.positions)?, headers };
                 producer
-                    .send(&positions_topic(context), &[&message], &is_allowed)
+                    .send(&context.services.router.plan().positions_topic(), &[&message], &is_allowed)
                     .into_iter()
                     .collect::<Result<(), _>>()?;
             }
@@ -218,10 +218,6 @@ fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<Ka
     let connection = context.settings.connection(name, "kafka")?;
     KafkaCluster::new(connection.url.trim_start_matches("kafka://"), connection.kafka.clone())
         .with_context(|| format!("connection `{name}`"))
-}
-
-fn positions_topic(context: &SinkContext) -> String {
-    format!("featuregrid-{}-positions", context.services.router.plan().project)
 }
 
 /// The prefix that, followed by a node's id, forms that node's transactional id and its key in the positions topic.

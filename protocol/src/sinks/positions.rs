@@ -136,6 +136,12 @@ impl PositionTable {
         true
     }
 
+    /// Whether the table has a position from after a split of `range`.
+    #[must_use]
+    pub fn has_parts_of(&self, range: RangeId) -> bool {
+        self.0.keys().any(|other| *other != range && range.includes(*other))
+    }
+
     pub fn merge(&mut self, other: Self) {
         for (range, (version, position)) in other.0 {
             if self.0.get(&range).is_none_or(|(known_version, _)| *known_version < version) {

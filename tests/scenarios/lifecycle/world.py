@@ -76,6 +76,8 @@ class World:
         self.doubtful_files = []
         self.history_ends = {}
         self.ranges = FIRST_RANGES
+        # The events that a sink may have sent again, once for each restore that has lost a split.
+        self.repeatable = []
 
     def expect(self, condition, rule, details):
         """Like `require`, for a fault after which the sequence can continue if its rule is ignored."""

@@ -125,6 +125,11 @@ impl SinkRunner {
             ProducerSession::Registering(registration, grants) if *registration <= context.positions.stored => {
                 grants.retain(|grant| loaded.contains(grant));
                 if take_over(&self.evaluator.sink, grants, context.positions) {
+                    let table = context.positions.table(&self.evaluator.sink);
+                    if grants.iter().any(|grant| table.has_parts_of(grant.range)) {
+                        let notice = "the cluster was restored to before a split, so records may be sent again";
+                        self.outbox.dead_letters.last_error = Some(notice.to_owned());
+                    }
                     // The first registration could not replace the versions of a lost cluster.
                     *registration = context.positions.changes;
                     return;

@@ -63,6 +63,8 @@ class RestoreBackup(Action):
         backup = chosen_backup(world, self.age)
         deployment.stop(kill=True, everywhere=True)
         deployment.replace_data_folders()
+        if backup.ranges < world.ranges:
+            world.repeatable += [record.event for record in world.model.counting()]
         deployment.store, world.ranges = backup.store, backup.ranges
         deployment.start()
         world.history_ends = None

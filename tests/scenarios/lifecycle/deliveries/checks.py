@@ -21,6 +21,8 @@ def check_deliveries(world):
     # Band: a replayed event may be too old for a sink to evaluate, and is then counted as skipped.
     replayed = {it.event for it in world.model.records if it.is_replayed}
     allowed = Counter((it.event.user, it.event.amount) for it in records)
+    # Band: a restore to before a split cannot use the positions of the parts.
+    allowed += Counter((event.user, event.amount) for event in world.repeatable)
     due = Counter((it.event.user, it.event.amount) for it in records if it.event not in replayed)
     until("the topic has each event", lambda: not due - sent())
     require(not (extra := sent() - allowed), "sink: repeated record", extra)

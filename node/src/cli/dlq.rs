@@ -142,7 +142,7 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
             remark!("{cause}");
         }
         if rows.is_empty() {
-            remark!("without `kafka.dead_letters`, each node keeps its own dead letters; choose one with --address");
+            remark!("in a cluster without `kafka.dead_letters`, other nodes may have some; choose one with --address");
         }
         if rows.len() > causes.len() {
             remark!("`featuregrid dlq show --partition N --offset N` explains any of them");

@@ -179,7 +179,7 @@ pub enum NodeStartError {
     Store(#[from] StoreTimeoutError),
     #[error(transparent)]
     DeadLetters(#[from] DeadLetterError),
-    /// A restore cannot be recorded, or the store does not fit the use of `--drill`.
+    /// A restore cannot be recorded, or the store does not fit `--drill` or the other nodes.
     #[error(transparent)]
     Restore(ClassifiedError),
     /// Loading the definitions, acquiring the lease or claiming ranges failed.

@@ -102,7 +102,7 @@ def test_drill_writes_nothing_beside_production(servers, kafka):
 
     before = outside()
     drill = servers.node(
-        *shop.flags(backup), "--dead-letters", "dead2", "--kafka-group", "grid2", *flags[4:], "--drill"
+        *shop.flags(backup), "--dead-letters", "dead2", "--kafka-group", "grid2", *flags[4:], *HISTORY, "--drill"
     ).ready()
     send(shop.payments)
     shop.payments.produce(["no event"])
@@ -118,6 +118,7 @@ def test_drill_writes_nothing_beside_production(servers, kafka):
     for store, more, words in [(backup, [], "a drill has run"), (f"file://{shop.folder}", ["--drill"], "needs a copy")]:
         refused = servers.node(*shop.flags(store), *more)
         assert refused.process.wait() == 1 and words in refused.log()
+    assert "a drill has run" in featuregrid("store", "copy", backup, f"{backup}2", check=False).stderr
     production.start().ready()
     shop.pay(3, USERS[1:])
 
@@ -131,6 +132,38 @@ def test_drill_does_not_join_production(servers, kafka):
     send(shop.payments)
     await_count(drill, "paid", 1)
     assert "drill" not in production[0].command("members").stdout
+
+
+def test_node_on_another_copy_of_the_store_is_refused(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    production = Cluster(servers, *shop.flags(), size=2)
+    balanced(production)
+
+    def join(name, store):
+        gossip = ["--name", name, "--gossip", free_address(), "--seeds", production.seeds[0]]
+        return servers.node(*shop.flags(store), *gossip, env=production.keys)
+
+    stray = join("stray", copy(servers, f"file://{shop.folder}"))
+    assert stray.process.wait() == 1 and "another copy of the store" in stray.log()
+    (mount := servers.path("mount")).symlink_to(shop.folder)
+    third = join("third", f"file://{mount}").ready()
+    until("it owns ranges", lambda: any(it["owner"] == "third" for it in third.json("ranges")))
+    send(shop.payments)
+    for node in (*production, third):
+        await_count(node, "paid", 1)
+
+
+def test_sink_says_that_a_lost_split_repeats_records(servers, kafka):
+    shop = ShopWithSinks(servers, kafka)
+    lost = shop.node()
+    shop.pay(1)
+    backup = copy(servers, f"file://{shop.folder}")
+    lost.command("ranges", "split", "--to", 16, *WAIT)
+    shop.pay(2)
+    lost.kill()
+    restored = servers.node(*shop.flags(backup)).ready()
+    shop.pay(3)
+    assert "before a split" in restored.command("sinks").stdout
 
 
 def test_second_cluster_on_the_same_redis_is_reported(servers, kafka):

@@ -211,6 +211,11 @@ impl ClusterMembers {
         SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.find(&self.settings.seeds).await
     }
 
+    /// The location of a member's object store; `None` if it does not answer.
+    pub async fn store_of(&self, peer: &ClusterMember) -> Option<String> {
+        SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.ask(peer.member_id.address).await?.store
+    }
+
     /// Sets the location of the object store, and the members that discovery waits for.
     pub fn prepare_join(&self, store: String, awaited: AwaitedMembers) {
         self.membership.store.get_or_init(|| store);

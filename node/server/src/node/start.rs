@@ -120,6 +120,7 @@ impl Node {
         let (started, ownership_task) =
             acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_control_log).await?;
         if let Some(members) = &settings.cluster_members {
+            tasks.push(joining::require_same_store(members, &objects).await.map_err(NodeStartError::Restore)?);
             tasks.push(joining::store_name(members, Arc::clone(&objects), Arc::clone(&started.plans)));
             first_to_stop
                 .push(peers::start_heartbeats(Arc::clone(members), ownership_task.ownership().replicas().clone()));

@@ -67,6 +67,14 @@ impl StoredLeases {
     }
 }
 
+/// Whether `holder` runs on this store, and not on a copy. `None` if the store does not answer.
+pub(super) async fn is_renewed(store: &dyn ObjectStore, holder: Incarnation) -> Option<bool> {
+    if ask(store, holder).await.is_some() {
+        return Some(true);
+    }
+    try_get(store, &ObjectKey::Lease(holder), None).await.ok().map(|_| false)
+}
+
 async fn read(store: &dyn ObjectStore, holder: Incarnation) -> Option<(Lease, ObjectEtag)> {
     let object = try_get(store, &ObjectKey::Lease(holder), None).await.ok()??;
     Some((codec::decode(&object.bytes).ok()?, object.etag))
@@ -76,7 +84,7 @@ async fn read(store: &dyn ObjectStore, holder: Incarnation) -> Option<(Lease, Ob
 async fn ask(store: &dyn ObjectStore, holder: Incarnation) -> Option<()> {
     let (lease, etag) = read(store, holder).await?;
     let sequence_before = lease.sequence;
-    if lease.state == LeaseState::Active {
+    if lease.state == LeaseState::Active && lease.renewal == LeaseRenewal::Read {
         let body = codec::encode(&Lease { state: LeaseState::Asked, nonce: Nonce(entropy::number()), ..lease }).ok()?;
         put(store, &ObjectKey::Lease(holder), body.into(), PutCondition::Matches(etag), ANSWER_TIMEOUT).await.ok()?;
     }

@@ -37,14 +37,16 @@ impl SeedProbe<'_> {
     /// Asks all seeds and returns one that has joined a cluster, preferring one that names its store.
     pub(super) async fn find(&self, seeds: &[String]) -> Option<JoinedSeed> {
         let addresses = join_all(seeds.iter().map(|name| resolve(name))).await.concat();
-        let replies = addresses.into_iter().map(|address| tokio::time::timeout(REPLY_TIMEOUT, self.ask(address)));
-        let timely_replies = join_all(replies).await.into_iter().filter_map(Result::ok);
-        let joined_seeds = timely_replies.flatten();
-        joined_seeds.max_by_key(|seed| seed.store.is_some())
+        let replies = join_all(addresses.into_iter().map(|address| self.ask(address))).await;
+        replies.into_iter().flatten().max_by_key(|seed| seed.store.is_some())
     }
 
-    /// Returns `None` if the seed is unreachable or has not joined a cluster.
-    async fn ask(&self, address: SocketAddr) -> Option<JoinedSeed> {
+    /// Returns `None` if the node is unreachable or has not joined a cluster.
+    pub(super) async fn ask(&self, address: SocketAddr) -> Option<JoinedSeed> {
+        tokio::time::timeout(REPLY_TIMEOUT, self.request_store(address)).await.ok()?
+    }
+
+    async fn request_store(&self, address: SocketAddr) -> Option<JoinedSeed> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         let mut client = PeerClient::new(self.dialer.connect(&endpoint).await.ok()?);
 

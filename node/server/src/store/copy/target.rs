@@ -18,7 +18,7 @@ use featuregrid_protocol::store_copy::CopyRecord;
 
 use super::divergence::find_divergence;
 use super::transfer::put;
-use crate::store::restores::new_lease;
+use crate::store::restores::{self, new_lease};
 
 const ADVICE: &str = "nothing was copied; check the order of FROM and TO, or choose an empty prefix or folder";
 
@@ -36,6 +36,10 @@ impl CopyTarget {
         cluster: Nonce,
         plan: &Plan,
     ) -> anyhow::Result<(Self, Vec<ListedObject>)> {
+        // A restore that cannot be read is reported as damage when it is copied.
+        let is_drill = restores::read(&**source).await.is_ok_and(|restores| restores.is_drill());
+        ensure!(!is_drill, "a drill has run on {}, so no cluster can be restored from it; {ADVICE}", source.location());
+
         let place = store.location();
         let mut present = list_undated(&*store).await?;
         present.retain(|listed| listed.key != ObjectKey::CopyRecord);

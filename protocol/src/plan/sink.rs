@@ -210,4 +210,10 @@ impl Plan {
     pub fn positions_topic(&self) -> String {
         format!("featuregrid-{}-positions", self.project)
     }
+
+    /// Whether `topic` is the [`Self::positions_topic`] of any project.
+    #[must_use]
+    pub fn is_positions_topic(topic: &str) -> bool {
+        topic.starts_with("featuregrid-") && topic.ends_with("-positions")
+    }
 }

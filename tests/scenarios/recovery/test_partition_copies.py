@@ -48,21 +48,30 @@ def test_retry_after_added_partitions_is_reported(servers, kafka):
 
 
 @pytest.mark.quick
-def test_added_view_does_not_change_the_key_of_pushed_records(servers, kafka):
+def test_added_and_renamed_views_do_not_change_the_key_of_pushed_records(servers, kafka):
     topic = Topic(kafka, name="orders")
     text = """project: shop
 entities: { user: { join_keys: [user] }, shop: { join_keys: [shop] } }
 sources:
-  orders: { kafka: { topic: orders }, format: json, fields: { user: user, shop: shop }, event_timestamp: ts }
+  orders:
+    kafka: { topic: orders }
+    format: json
+    fields: { user: user, shop: shop, id: { path: id, type: text } }
+    event_timestamp: ts
+    event_id: id
 feature_views:
   spend: { entity: user, source: orders, features: { n: { count: true, window: 1d } } }
 """
     node = servers.node("--definitions", servers.write("shop.yaml", text), "--brokers", kafka.address).ready()
     added = "  by_shop: { entity: shop, source: orders, features: { n: { count: true, window: 1d } } }\n"
-    event = json.dumps({"user": "u1", "shop": "s1", "ts": millis()})
+    event = json.dumps({"user": "u1", "shop": "s1", "id": "a", "ts": millis()})
     node.command("push", "orders", event)
     node.command("apply", servers.write("shop.yaml", text + added), *WAIT)
     node.command("push", "orders", event)
+    node.command("apply", servers.write("shop.yaml", text.replace("spend:", "total:") + added), *WAIT)
     assert node.stop() == 0
     node.start().ready().command("push", "orders", event)
     assert [record.key() for record in topic.records()] == [b"u1"] * 3
+
+    done = node.command("apply", servers.write("shop.yaml", text[: text.index("  spend:")] + added), *WAIT)
+    assert "the key `shop` instead of `user`" in done.stdout + done.stderr

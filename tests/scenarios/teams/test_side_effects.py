@@ -82,7 +82,7 @@ def test_team_cannot_use_the_topics_of_dead_letters_and_positions(servers, kafka
     Topic(kafka, name="payments")
     environment = limited_to_platform(access := Access(servers))
     node = access.node("--brokers", kafka.address, "--dead-letters", "dead", definitions=file_of(servers, PLATFORM))
-    positions = Topic(kafka, name="featuregrid-shop-positions").name
+    positions = Topic(kafka, name="featuregrid-other-positions").name
     for topic, contents in [("dead", "dead letters of all sources"), (positions, "positions of all")]:
         copy = edited(PLATFORM["sources"]["payments"], {"kafka.topic": topic})
         file = file_of(servers, edited(PLATFORM, {"sources.copy": copy}))

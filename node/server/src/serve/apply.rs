@@ -246,10 +246,7 @@ impl ApplyAttempt<'_> {
     fn check_target(self, target: &Plan) -> Result<(), Status> {
         self.check_rights(|limits| {
             limits.check_effects(self.served, target)?;
-            if let Some(topic) = &self.node.dead_letter_topic {
-                self.check_reserved_topic(target, topic, "the dead letters of all sources")?;
-            }
-            self.check_reserved_topic(target, &target.positions_topic(), "the positions of all exactly-once sinks")?;
+            self.check_reserved_topics(target)?;
             limits.check_former_names(
                 &Vec::from_iter(self.node.plans.history().iter().map(|activation| &*activation.plan)),
                 target,
@@ -271,6 +268,7 @@ impl ApplyAttempt<'_> {
         // Join keys that earlier erasures refer to, and that this change removes.
         let lost_keys = &planned.target.erasure_rules().lost_join_keys() - &served.erasure_rules().lost_join_keys();
         planned.losses.extend(lost_keys.into_iter().map(lost_key_warning));
+        planned.losses.extend(self.node.plans.seniority().key_warnings(&planned.target));
         if must_wait {
             planned.warnings.push("this change has to wait for a backfill or an import of another owner".to_owned());
         } else {
@@ -337,24 +335,28 @@ impl ApplyAttempt<'_> {
     }
 
     /// Refuses new sources and sinks on a topic that the nodes use for the objects of all teams.
-    fn check_reserved_topic(self, target: &Plan, topic: &str, contents: &str) -> Result<(), String> {
-        let users = |plan: &Plan| -> BTreeSet<String> {
-            let sinks = plan
-                .sinks
-                .iter()
-                .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(kafka) if kafka.topic == topic));
-            let sources = plan
-                .sources
-                .iter()
-                // A derived source does not read the topic itself, and a pending one is not in force.
-                .filter(|source| source.topic == topic && !source.is_derived() && !source.past.is_pending);
-            sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
+    fn check_reserved_topics(self, target: &Plan) -> Result<(), String> {
+        let uses = |plan: &Plan| -> BTreeSet<(String, String)> {
+            let sinks = plan.sinks.iter().filter_map(|sink| match &sink.destination {
+                SinkDestination::Kafka(kafka) => Some((sink.name.clone(), kafka.topic.clone())),
+                _ => None,
+            });
+            // A derived source does not read the topic itself, and a pending one is not in force.
+            let sources = plan.sources.iter().filter(|source| !source.is_derived() && !source.past.is_pending);
+            sources.map(|source| (source.name.clone(), source.topic.clone())).chain(sinks).collect()
         };
 
-        match users(target).difference(&users(self.served)).next() {
-            Some(name) => Err(format!("use topic `{topic}` for `{name}`, because it has {contents}")),
-            None => Ok(()),
+        for (name, topic) in uses(target).difference(&uses(self.served)) {
+            let contents = if self.node.dead_letter_topic.as_ref() == Some(topic) {
+                "the dead letters of all sources"
+            } else if Plan::is_positions_topic(topic) {
+                "the positions of all exactly-once sinks"
+            } else {
+                continue;
+            };
+            return Err(format!("use topic `{topic}` for `{name}`, because it has {contents}"));
         }
+        Ok(())
     }
 
     /// Returns the reply if the change is already served or being backfilled, so that a repeated deployment neither

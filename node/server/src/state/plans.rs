@@ -26,6 +26,7 @@ pub struct PlanRegistry {
     index_at_start: ControlIndex,
     places: HistorySummary<DeclaredPlaces>,
     seniority: HistorySummary<ViewSeniority>,
+    view_ranks: Mutex<Option<(ControlIndex, Arc<[usize]>)>>,
 }
 
 /// Caches a value that is computed from all plans, with the revision of the definitions for which it holds.
@@ -55,6 +56,7 @@ impl PlanRegistry {
             index_at_start: ControlIndex(0),
             places: HistorySummary::default(),
             seniority: HistorySummary::default(),
+            view_ranks: Mutex::default(),
         }
     }
 
@@ -68,6 +70,7 @@ impl PlanRegistry {
             index_at_start: log.history.latest().index,
             places: HistorySummary::default(),
             seniority: HistorySummary::default(),
+            view_ranks: Mutex::default(),
         }
     }
 
@@ -95,6 +98,13 @@ impl PlanRegistry {
 
     pub(crate) fn seniority(&self) -> Arc<ViewSeniority> {
         self.seniority.get(&self.history(), |plans| ViewSeniority::of(plans))
+    }
+
+    /// Caches [`ViewSeniority::ranks`], which each push needs.
+    pub(crate) fn view_ranks(&self, plan: &Plan) -> Arc<[usize]> {
+        let mut cached = self.view_ranks.lock();
+        cached.take_if(|(index, _)| *index != plan.index);
+        Arc::clone(&cached.get_or_insert_with(|| (plan.index, self.seniority().ranks(plan).into())).1)
     }
 
     /// The format level in force, which determines the data formats that nodes may use. The level can rise while the

@@ -16,7 +16,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
-use featuregrid_protocol::plan::{FeaturePlan, MeasureType, Plan, RecordPart, SourcePlan, ViewPlan, ViewSeniority};
+use featuregrid_protocol::plan::{FeaturePlan, MeasureType, Plan, RecordPart, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
@@ -71,7 +71,8 @@ pub(super) struct CheckedEvent {
 pub(super) struct EventChecker {
     plan: Arc<Plan>,
     decoder: RecordDecoder,
-    seniority: Arc<ViewSeniority>,
+    /// The seniority of each view.
+    ranks: Arc<[usize]>,
 }
 
 impl EventChecker {
@@ -81,7 +82,7 @@ impl EventChecker {
         Self {
             plan: Arc::clone(plan),
             decoder: decoder.without_row_view().without_erasures(),
-            seniority: node.plans.seniority(),
+            ranks: node.plans.view_ranks(plan),
         }
     }
 
@@ -170,7 +171,7 @@ impl EventChecker {
             return Some(producer_key(&changed.key[..]));
         }
         let row = chunk.rows.iter().min_by_key(|row| {
-            let rank = self.plan.views.get(usize::from(row.head.view)).map(|view| self.seniority.rank(view));
+            let rank = self.ranks.get(usize::from(row.head.view));
             // The row that triggers a sink has no view.
             (row.key == key::KEYLESS, rank.is_none(), rank)
         })?;

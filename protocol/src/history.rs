@@ -166,6 +166,10 @@ pub struct HistoryFileMetadata {
     /// events of its period, except for these. From format level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replayed: Option<ReplayedEvents>,
+    /// An upper bound on the times of the events that resumes of the source have lost before this file. A copy of the
+    /// files has no other trace of them. From format level 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest_lost: Option<Timestamp>,
 }
 
 /// The stored end of a partition's file chain. More files may have been appended since.

@@ -161,6 +161,7 @@ mod tests {
             is_missing: missing == Some(number),
             last: None,
             replayed: None,
+            newest_lost: None,
         };
         numbers.map(file).collect()
     }

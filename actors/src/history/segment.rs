@@ -124,6 +124,8 @@ impl HistorySegment {
     pub fn end(mut self) -> HistoryFileMetadata {
         // The decoder updates its counters only when its current batch is ended.
         self.decoder.cut();
+        let partition = self.decoder.partition().number();
+        let gaps = self.decoder.source_plan().stream().gaps.iter().filter(|gap| gap.ends.contains_key(&partition));
         let PartitionPosition { next, max, counters, last } = self.decoder.position();
         let PartitionCounters { records, late, dead_lettered, tombstones, .. } = *counters;
         HistoryFileMetadata {
@@ -138,6 +140,7 @@ impl HistorySegment {
             is_missing: false,
             last: *last,
             replayed: self.replayed,
+            newest_lost: gaps.map(|gap| gap.newest).max(),
         }
     }
 }

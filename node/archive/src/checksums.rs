@@ -121,6 +121,7 @@ mod tests {
             is_missing: false,
             last: None,
             replayed: None,
+            newest_lost: None,
         };
         let rows = RecordBatch::try_from_iter([("amount", Arc::new(Int64Array::from(vec![12])) as ArrayRef)]).unwrap();
         let properties = WriterProperties::builder().set_created_by(WRITER.to_owned()).build();

@@ -110,6 +110,7 @@ impl ExportedHistory {
     #[must_use]
     pub fn gaps_of_copy(&self, partitions: u32, candidates: &[&SourcePlan], lateness: Span) -> Vec<LackingEvents> {
         let mut gaps = self.inner_gaps(candidates.iter().copied(), lateness);
+        gaps.extend(self.chains.values().flat_map(|chain| unread_by_footers(chain, lateness)));
         let count = self.chains.keys().next_back().map_or(0, |last| partitions.max(last + 1));
         gaps.extend((0..count).map(|partition| self.after_last_file(partition, lateness)));
         gaps
@@ -202,6 +203,25 @@ fn unread(source: &SourcePlan, chains: &BTreeMap<u32, Chain>, lateness: Span) ->
     gaps
 }
 
+/// Like [`unread`], as far as the files tell it.
+fn unread_by_footers(chain: &Chain, lateness: Span) -> Vec<LackingEvents> {
+    let mut gaps = Vec::new();
+    let mut previous: Option<&HistoryFileMetadata> = None;
+    for file in chain.values() {
+        if previous.is_none() && file.from.next > 0 {
+            gaps.push(LackingEvents { oldest: Timestamp::MIN, newest: file.to.max });
+        }
+        if let Some(newest) = file.newest_lost
+            && previous.is_none_or(|previous| previous.newest_lost != file.newest_lost)
+        {
+            let before = previous.map_or(Timestamp::MIN, |previous| previous.to.max);
+            gaps.push(LackingEvents { oldest: earliest_after(before, lateness), newest });
+        }
+        previous = Some(file);
+    }
+    gaps
+}
+
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::ids::ControlIndex;
@@ -228,6 +248,7 @@ mod tests {
             is_missing: placeholder == Some(from),
             last: None,
             replayed: None,
+            newest_lost: None,
         };
         let found = unarchived(&files.iter().map(|from| (*from, footer(*from))).collect(), Span(2));
         found.iter().map(|gap| (gap.oldest.0, gap.newest.0)).collect()

@@ -1,6 +1,7 @@
 """Sources that are stopped or halted, and continue in the same topic or in another one."""
 
 import json
+import shutil
 
 import pytest
 from confluent_kafka import Producer
@@ -251,7 +252,7 @@ def test_training_set_flags_a_gap_that_the_history_has_not_reached(servers, kafk
 
 
 def test_unknown_end_of_the_old_topic_flags_training_sets_and_imports(servers, kafka):
-    shop = TwoTopics(servers, kafka, DERIVED)
+    shop = TwoTopics(servers, kafka, DERIVED, "sources: { clicks: { max_skew: 5s, allowed_lateness: 5s } }")
     node = shop.node(*HISTORY)
     mirror = shifted_topic(kafka, "clicks_v2")
     send(shop.clicks)
@@ -267,8 +268,12 @@ def test_unknown_end_of_the_old_topic_flags_training_sets_and_imports(servers, k
     send(mirror)
     await_count(node, "again", 2)
 
-    limit = millis()
-    spine = servers.write("spine.jsonl", json.dumps({"user": "u1", "as_of": limit}))
+    # Later events show that the history is complete up to the limit, apart from the gap.
+    limit = millis(5)
+    until("the limit is older than the skew", lambda: millis(-7) > limit)
+    send(mirror)
+    await_count(node, "again", 3)
+    spine = servers.write("spine.jsonl", json.dumps({"user": "u1", "as_of": millis()}))
     for view in ("clicked", "again"):
         table = servers.path("table.jsonl")
         featuregrid(
@@ -278,8 +283,9 @@ def test_unknown_end_of_the_old_topic_flags_training_sets_and_imports(servers, k
 
     other = servers.node(*shop.flags(f"file://{servers.path('new')}")[2:], "--definitions", file, *HISTORY).ready()
     history = shop.folder / "history/source=clicks"
-    other.command("import", "clicks", history, "--until", iso(limit / 1000), "--complete", "--allow-gap", *WAIT)
-    assert is_partial(other, "clicked")
+    for folder in (history, shutil.copytree(history, servers.path("copy"))):
+        other.command("import", "clicks", folder, "--until", iso(limit / 1000), "--complete", "--allow-gap", *WAIT)
+        assert is_partial(other, "clicked"), folder
 
 
 def test_mirror_that_is_behind_repeats_nothing(servers, kafka):

@@ -162,6 +162,7 @@ impl ErasureRig {
             is_missing: false,
             last: None,
             replayed: None,
+            newest_lost: None,
         };
 
         let times = TimestampMicrosecondArray::from(vec![NOON.0; payments.len()]).with_timezone("UTC");

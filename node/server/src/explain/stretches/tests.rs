@@ -45,6 +45,7 @@ fn file(from: Offset, is_missing: bool) -> (ListedHistoryFile, HistoryFileMetada
         is_missing,
         last: None,
         replayed: None,
+        newest_lost: None,
     };
     (ListedHistoryFile { name: footer.from.file("payments", PARTITION), bytes: 0 }, footer)
 }

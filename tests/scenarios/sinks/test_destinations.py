@@ -138,11 +138,12 @@ def check_redis(node, redis, shards):
         redis("TTL", "u1:kinds")
     ) > 600_000
     cluster = redis("GET", "u1:_fg:plain").split(":")[0]
-    # A later epoch is not overwritten, unless it is of another cluster.
-    for writer, expected in [(cluster, "later"), ("abc", "4")]:
+    # An owner with a lease replaces a later epoch, which a lost cluster or another one must have written.
+    for writer in (cluster, "abc"):
         redis("MSET", "u1:events_1h", "later", "u1:_fg:plain", f"{writer}:1000:0")
         node.command("sinks", "resend", "plain")
-        assert redis("GET", "u1:events_1h") == expected
+        assert redis("GET", "u1:events_1h") == "4"
+    assert "Redis has later versions" in node.log(), "the script has refused the first write"
 
 
 def check_parquet(node, store):

@@ -29,7 +29,7 @@ use crate::position::RecordFingerprint;
 use crate::replay_marks::ReplayMarks;
 use crate::schema::{KnownSchema, SubjectSchema};
 use crate::sinks::{SinkDeadLetters, SinkPositions};
-use crate::store_copy::{CopyRecord, Restores};
+use crate::store_copy::{CopyRecord, RestoreHistory};
 use crate::topics::KnownTopic;
 
 const MAGIC: [u8; 4] = *b"FGR1";
@@ -98,7 +98,7 @@ stored! {
     41 1 SinkDeadLetters, "dead letters of a sink";
     45 1 NodeName, "name of a node";
     60 1 CopyRecord, "record of a copy";
-    62 1 Restores, "restores from copies";
+    62 1 RestoreHistory, "restores from copies";
     63 1 ReplayMarks, "replayed dead letters";
     80 1 ErasureProgress, "progress of erasures";
     81 1 NodeErasureProgress, "progress of erasures on a node";

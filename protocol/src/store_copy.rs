@@ -19,12 +19,20 @@ pub struct CopyRecord {
     pub leases: BTreeSet<Incarnation>,
 }
 
+/// What a node does with its cluster's store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StoreUse {
+    #[default]
+    Production,
+    Drill,
+}
+
 /// The times at which the cluster was started from a copy, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Restores(pub Vec<Restore>);
+pub struct RestoreHistory(pub Vec<ClusterRestore>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Restore {
+pub struct ClusterRestore {
     /// The hash of the [`CopyRecord`].
     pub copy: u64,
     /// Whether the nodes only try the copy, and write to no other system.
@@ -41,7 +49,7 @@ pub struct Restore {
     pub unsearched_before: Option<OffsetVector>,
 }
 
-impl Restores {
+impl RestoreHistory {
     #[must_use]
     pub fn is_drill(&self) -> bool {
         self.0.iter().any(|restore| restore.is_drill)
@@ -65,7 +73,7 @@ mod tests {
     #[test]
     fn record_from_before_a_restore_is_visible_from_its_log_time_but_not_before_the_copy() {
         let partition = crate::ids::PartitionId(0);
-        let restores = Restores(vec![Restore {
+        let restores = RestoreHistory(vec![ClusterRestore {
             copy: 1,
             is_drill: false,
             copied_at: Timestamp(100),

@@ -9,7 +9,7 @@ use hyper::http::Extensions;
 
 use crate::limits::GrantLimits;
 use crate::roles::{AccessRole, RoleSet};
-use crate::rules::{AccessRules, GrantSubject};
+use crate::rules::{AccessRules, GrantSubject, describe_only};
 
 pub(crate) static ANONYMOUS: LazyLock<Arc<CallerIdentity>> = LazyLock::new(|| {
     Arc::new(CallerIdentity {
@@ -100,12 +100,6 @@ impl CallerIdentity {
     pub fn has_unlimited(&self, role: AccessRole) -> bool {
         self.roles.contains(role) && self.scopes[role as usize].is_none()
     }
-}
-
-pub(crate) fn describe_only(objects: &ObjectScope, places: &PlaceScope) -> String {
-    let mut parts = vec![objects.to_string(), places.to_string()];
-    parts.retain(|part| !part.is_empty());
-    parts.join(", ")
 }
 
 /// The union of scopes, where `None` means all objects. The union of no scopes is empty.

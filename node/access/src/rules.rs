@@ -4,6 +4,13 @@
 //! some objects of the definitions, which are listed by name or by owning team.
 
 mod parse;
+
+pub(crate) fn describe_only(objects: &ObjectScope, places: &PlaceScope) -> String {
+    let mut parts = vec![objects.to_string(), places.to_string()];
+    parts.retain(|part| !part.is_empty());
+    parts.join(", ")
+}
+
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +30,7 @@ use serde_json::Value;
 
 use crate::api_token::Sha256Digest;
 use crate::calls::ClientApi;
-use crate::identity::{CallerIdentity, describe_only};
+use crate::identity::CallerIdentity;
 use crate::limits::GrantLimits;
 use crate::roles::{AccessRole, RoleSet};
 

@@ -13,7 +13,7 @@ use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use featuregrid_protocol::store_copy::Restores;
+use featuregrid_protocol::store_copy::RestoreHistory;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::catalog::SourceHistory;
@@ -137,7 +137,7 @@ impl HistoryReader {
     }
 
     /// The starts of the cluster from copies of its store.
-    pub fn restores(&self) -> Result<Restores, PastError> {
+    pub fn restores(&self) -> Result<RestoreHistory, PastError> {
         Ok(self.record(ObjectKey::Restores)?.unwrap_or_default())
     }
 

@@ -23,6 +23,7 @@ use featuregrid_files::schemas::RegistrySettings;
 use featuregrid_kafka::{GroupName, KafkaSettings};
 use featuregrid_object_store::prices::PriceList;
 use featuregrid_object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
+use featuregrid_protocol::store_copy::StoreUse;
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 
@@ -42,7 +43,6 @@ use crate::history::HistorySettings;
 use crate::node::retention::LocalRetention;
 use crate::serve::ConsoleOptions;
 use crate::sinks::SinkSettings;
-use crate::store::restores::StoreUse;
 use crate::tls::{ClientCertificates, TlsIdentity, TlsSettings};
 
 /// The default of `node.ranges`.

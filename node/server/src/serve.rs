@@ -31,6 +31,7 @@ mod request_values;
 mod resolved;
 mod reexamine;
 mod replay;
+mod replay_ledger;
 mod response;
 mod rights;
 mod security;

@@ -24,7 +24,7 @@ use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::store_copy::Restores;
+use featuregrid_protocol::store_copy::RestoreHistory;
 use featuregrid_tables::sources::TableSources;
 use tokio::runtime::Handle;
 
@@ -74,7 +74,7 @@ pub struct NodeServices {
     /// Makes this node write the event history of all partitions now.
     pub history_flush: Arc<AtomicBool>,
     /// The starts of the cluster from copies of its store, as they were known at this node's start.
-    pub restores: Restores,
+    pub restores: RestoreHistory,
 
     pub router: Arc<ReadRouter>,
     /// Which shard holds which key range.

@@ -29,6 +29,7 @@ use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::store_copy::StoreUse;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::cluster::joining::has_cluster;
 use featuregrid_server::cluster::peers::ClusterMembers;
@@ -39,7 +40,6 @@ use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings, source_topics};
 use featuregrid_server::state::outage::LogOutage;
 use featuregrid_server::store::previous::PreviousStore;
-use featuregrid_server::store::restores::StoreUse;
 use featuregrid_server::tls::TlsContext;
 
 use super::confirm::ConfirmArguments;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::store_copy::Restore;
+use featuregrid_protocol::store_copy::ClusterRestore;
 
 use crate::spine::Spine;
 
@@ -29,7 +29,7 @@ pub(crate) fn rows_before_restores(
     let effects = effects.join(", and ");
 
     let mut found = BTreeMap::new();
-    for Restore { copied_at, restored_at, .. } in reader.restores()?.0 {
+    for ClusterRestore { copied_at, restored_at, .. } in reader.restores()?.0 {
         let rows = spine.rows.iter().filter(|row| (copied_at..restored_at).contains(&row.as_of)).count();
         if rows > 0 && !effects.is_empty() {
             found.insert(format!("lie between a backup and its restore at {restored_at}; {effects}"), rows);

@@ -27,7 +27,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::replay_marks::ReplayMarks;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
-use featuregrid_protocol::store_copy::{CopyRecord, Restores};
+use featuregrid_protocol::store_copy::{CopyRecord, RestoreHistory};
 use featuregrid_protocol::table_log::{
     SegmentHead, SourcePosition, TableLedger, TableRecord, TableSegment, TopicLedger,
 };
@@ -151,7 +151,7 @@ fn records(body: &[u8]) {
     record::<Lease>(body);
     record::<NodeName>(body);
     record::<CopyRecord>(body);
-    record::<Restores>(body);
+    record::<RestoreHistory>(body);
     record::<ReplayMarks>(body);
     record::<ControlEntry>(body);
     record::<ControlDecision>(body);

@@ -153,7 +153,19 @@ def test_node_on_another_copy_of_the_store_is_refused(servers, kafka):
         await_count(node, "paid", 1)
 
 
-def test_sink_says_that_a_lost_split_repeats_records(servers, kafka):
+def test_node_on_a_copy_with_the_same_url_is_refused(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    store = f"{servers.slow_s3(in_memory=True).url}/shop"
+    production = Cluster(servers, *shop.flags(store), size=1)
+    backup = copy(servers, store)
+    servers.slow_s3(in_memory=True)
+    featuregrid("store", "copy", backup, store)
+    gossip = ["--name", "stray", "--gossip", free_address(), "--seeds", production.seeds[0]]
+    stray = servers.node(*shop.flags(store), *gossip, env=production.keys)
+    assert stray.process.wait() == 1 and "another copy of the store" in stray.log()
+
+
+def test_sink_reports_that_a_lost_split_repeats_records(servers, kafka):
     shop = ShopWithSinks(servers, kafka)
     lost = shop.node()
     shop.pay(1)

@@ -33,7 +33,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RecordFingerprint};
 use featuregrid_protocol::row::Position;
-use featuregrid_protocol::store_copy::Restores;
+use featuregrid_protocol::store_copy::RestoreHistory;
 use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -73,7 +73,7 @@ pub struct HistorySettings {
 
 /// The inputs and the output of the history writer.
 pub struct HistoryContext {
-    pub restores: Restores,
+    pub restores: RestoreHistory,
     pub log: Arc<dyn EventLog>,
     pub plans: Arc<PlanRegistry>,
     /// The partitions, their start positions and whether they are halted.

@@ -5,7 +5,6 @@ pub(crate) mod counted;
 mod entry;
 pub(crate) mod erasure;
 pub mod file;
-pub(crate) mod replays;
 pub mod topic;
 pub mod writer;
 

@@ -30,6 +30,7 @@ use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
 use super::replay::{DeadLetterSelection, DeadLetterUse, replay};
+use super::replay_ledger::{ReplayLedger, ReplayState};
 use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
 use super::service::{deadline, event_micros, read_status, unbounded_deadline};
@@ -38,7 +39,6 @@ use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
 use crate::ingest::dead_letters::DeadLetter;
 use crate::ingest::dead_letters::erasure::DeadLetterEraser;
-use crate::ingest::dead_letters::replays::{ReplayLedger, ReplayState};
 use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;

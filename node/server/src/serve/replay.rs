@@ -15,9 +15,9 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::reexamine::{DeadLetterExaminer, ImportOverlap};
+use super::replay_ledger::{ReplayLedger, ReplayState};
 use super::rights::{CallerRights, RecordRights};
 use crate::ingest::dead_letters::erasure::DeadLetterEraser;
-use crate::ingest::dead_letters::replays::{ReplayLedger, ReplayState};
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 

@@ -15,19 +15,11 @@ use featuregrid_object_store::record::{get_stored, update};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::store_copy::{CopyRecord, Restore, Restores};
+use featuregrid_protocol::store_copy::{ClusterRestore, CopyRecord, RestoreHistory, StoreUse};
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// What a node does with its cluster's store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum StoreUse {
-    #[default]
-    Production,
-    Drill,
-}
 
 /// Records a restore if no node has run on the copy yet, and returns all restores. Must precede the node's lease.
 ///
@@ -37,7 +29,7 @@ pub(crate) async fn begin(
     store: &dyn ObjectStore,
     cluster: Option<&StoredCluster>,
     intended: StoreUse,
-) -> Result<Restores, ClassifiedError> {
+) -> Result<RestoreHistory, ClassifiedError> {
     let copy: Option<CopyRecord> = get_stored(store, &ObjectKey::CopyRecord).await?;
     if let (Some(copy), Some(cluster)) = (&copy, cluster)
         && new_lease(store, copy).await?.is_none()
@@ -78,7 +70,7 @@ async fn describe(
     copy: &CopyRecord,
     cluster: &StoredCluster,
     intended: StoreUse,
-) -> Result<Restore, ClassifiedError> {
+) -> Result<ClusterRestore, ClassifiedError> {
     let coverage: HistoryCoverage =
         get_stored(store, &ObjectKey::HistoryCoverage).await.ok().flatten().unwrap_or_default();
     let plan = &cluster.log.history.latest().plan;
@@ -91,7 +83,7 @@ async fn describe(
         (partition, of_ranges.min().unwrap_or(0))
     };
     let partitions = manifests().flat_map(|manifest| manifest.positions.keys().copied());
-    Ok(Restore {
+    Ok(ClusterRestore {
         copy: xxh3_64(&codec::encode(copy).map_err(ClassifiedError::internal)?),
         is_drill: intended == StoreUse::Drill,
         copied_at: of_sources.filter_map(|source| source.complete_until).min().unwrap_or(Timestamp::MIN),
@@ -105,10 +97,10 @@ async fn describe(
 /// Adds the ends of the log to the latest restore, unless another node was first. Must precede the event history.
 pub(crate) async fn record_ends(
     store: &dyn ObjectStore,
-    restores: Restores,
+    restores: RestoreHistory,
     ends: &OffsetVector,
-) -> Result<Restores, ClassifiedError> {
-    let lacks_ends = |restore: &Restore| restore.ends.0.is_empty();
+) -> Result<RestoreHistory, ClassifiedError> {
+    let lacks_ends = |restore: &ClusterRestore| restore.ends.0.is_empty();
     if !restores.0.last().is_some_and(lacks_ends) {
         return Ok(restores);
     }
@@ -121,13 +113,16 @@ pub(crate) async fn record_ends(
     read(store).await
 }
 
-pub(crate) async fn read(store: &dyn ObjectStore) -> Result<Restores, ClassifiedError> {
+pub(crate) async fn read(store: &dyn ObjectStore) -> Result<RestoreHistory, ClassifiedError> {
     Ok(get_stored(store, &ObjectKey::Restores).await?.unwrap_or_default())
 }
 
 /// `apply` must be idempotent.
-pub(crate) async fn change(store: &dyn ObjectStore, apply: impl Fn(&mut Restores)) -> Result<(), ClassifiedError> {
-    update(store, &ObjectKey::Restores, WRITE_TIMEOUT, |stored: Result<Option<Restores>, _>| {
+pub(crate) async fn change(
+    store: &dyn ObjectStore,
+    apply: impl Fn(&mut RestoreHistory),
+) -> Result<(), ClassifiedError> {
+    update(store, &ObjectKey::Restores, WRITE_TIMEOUT, |stored: Result<Option<RestoreHistory>, _>| {
         let before = stored?.unwrap_or_default();
         let mut after = before.clone();
         apply(&mut after);

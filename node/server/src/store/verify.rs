@@ -16,7 +16,7 @@ use featuregrid_protocol::history::FirstBacklog;
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::replay_marks::ReplayMarks;
 use featuregrid_protocol::sinks::SinkPositions;
-use featuregrid_protocol::store_copy::Restores;
+use featuregrid_protocol::store_copy::RestoreHistory;
 use featuregrid_protocol::topics::KnownTopic;
 
 use super::restorable::read_with_losses;
@@ -126,7 +126,7 @@ fn decoder(key: &ObjectKey) -> Option<RecordCheck> {
         ObjectKey::StartOffset(_) => check::<PartitionStart>,
         ObjectKey::Topic(_) => check::<KnownTopic>,
         ObjectKey::FirstBacklog => check::<FirstBacklog>,
-        ObjectKey::Restores => check::<Restores>,
+        ObjectKey::Restores => check::<RestoreHistory>,
         ObjectKey::ReplayMarks(..) => check::<ReplayMarks>,
         ObjectKey::SinkPositions(_) => check::<SinkPositions>,
         ObjectKey::Schema(_) | ObjectKey::TopicSchema(..) => |bytes| StoredSchema::decode(bytes).map(drop),

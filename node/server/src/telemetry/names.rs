@@ -347,7 +347,7 @@ pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
 pub const PARTITION_COPIES: MetricDescriptor = counter(
     "featuregrid_partition_copies_total",
     &["source"],
-    "Copies of an event in another partition, which count twice; a sample, with one for each key of the event",
+    "Repeated events in another partition, which count twice; a sample, with one for each key of the event",
 );
 pub const LOG_UNVERIFIED: MetricDescriptor = counter(
     "featuregrid_log_unverified_total",

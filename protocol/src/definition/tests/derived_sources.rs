@@ -155,7 +155,7 @@ fn errors_of_lookups_and_fields_say_what_to_write() {
         (
             "category: merchant.",
             "amount: merchant.",
-            "17:7 the field `amount` is inherited from `payments`; remove or rename this one",
+            "17:7 the field `amount` is inherited from `payments`; remove or rename this one, or give the field of the parent another name",
         ),
         (
             "merchant.category",

@@ -9,9 +9,8 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use featuregrid_base::entropy;
 use featuregrid_base::reload::ReloadedValue;
 use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::store_copy::StoreUse;
 use thiserror::Error;
-
-use crate::store::restores::StoreUse;
 
 /// The size of the encryption nonce. Nonces are random, so that no two messages share one even after a restart.
 const NONCE_BYTES: usize = 24;

@@ -16,6 +16,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::lease::{Lease, LeaseRenewal, LeaseState};
 use featuregrid_protocol::limits::{LEASE_HOLDER, STORE_READS_MAX};
+use featuregrid_protocol::store_copy::CopyRecord;
 use featuregrid_protocol::time::Span;
 use futures_util::future::join_all;
 
@@ -65,6 +66,14 @@ impl StoredLeases {
     pub(super) async fn confirm(&self, store: &dyn ObjectStore, holder: Incarnation) -> bool {
         !self.open.contains(&holder) || ask(store, holder).await.is_some()
     }
+}
+
+/// Whether the store has the lease of `holder`, and not from `store copy`. `None` if the store does not answer.
+pub(super) async fn was_created_in(store: &dyn ObjectStore, holder: Incarnation) -> Option<bool> {
+    let lease = try_get(store, &ObjectKey::Lease(holder), None).await.ok()?;
+    let copy = try_get(store, &ObjectKey::CopyRecord, None).await.ok()?;
+    let copy: Option<CopyRecord> = copy.and_then(|object| codec::decode(&object.bytes).ok());
+    Some(lease.is_some() && copy.is_none_or(|copy| !copy.leases.contains(&holder)))
 }
 
 /// Whether `holder` runs on this store, and not on a copy. `None` if the store does not answer.

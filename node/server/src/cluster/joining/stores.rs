@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use super::{LISTING_INTERVAL, leases};
 use crate::cluster::peers::{ClusterMember, ClusterMembers};
 
-const ADVICE: &str = "give all nodes the same store.url; to change it, stop all nodes first";
+const ADVICE: &str = "give all nodes the same store.url and S3 endpoint; to change them, stop all nodes first";
 
 #[derive(Clone)]
 struct StoreComparison {
@@ -42,7 +42,7 @@ impl StoreComparison {
                 Some(false) => {
                     let own = self.store.location();
                     return Some(format!(
-                        "{} uses {location}, which is another copy of the store than {own}",
+                        "{} uses another copy of the store, at {location}, than this one at {own}",
                         peer.name
                     ));
                 }
@@ -54,7 +54,8 @@ impl StoreComparison {
 
     /// `None` if that cannot be told at present.
     async fn is_own_store(&self, peer: &ClusterMember, location: &str) -> Option<bool> {
-        if location == self.store.location() {
+        // Copies on two servers can have the same location.
+        if location == self.store.location() && leases::was_created_in(&*self.store, peer.member.incarnation).await? {
             return Some(true);
         }
         // One store can have several spellings, for example a folder that is mounted in different places.

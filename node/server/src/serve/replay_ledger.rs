@@ -23,11 +23,11 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Nonce, Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::replay_marks::{ReplayClaim, ReplayMarks};
-use featuregrid_protocol::store_copy::Restore;
+use featuregrid_protocol::store_copy::ClusterRestore;
 use featuregrid_protocol::time::Span;
 use futures_util::future::try_join_all;
 
-use super::{DeadLetter, DeadLetterError};
+use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 use crate::store::restores;
 
@@ -45,16 +45,16 @@ const CACHED_BLOCKS_MAX: usize = 4096;
 type Block = (PartitionId, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplayState {
+pub(super) enum ReplayState {
     Pending,
     Replayed,
     /// Another replay is appending it, or was interrupted a moment ago.
     Claimed,
-    /// It may have been replayed, and the log has deleted the records that would tell.
+    /// The dead letter may have been replayed, and the log has deleted the records that would tell.
     Unknown,
 }
 
-pub(crate) struct ReplayLedger<'n> {
+pub(super) struct ReplayLedger<'n> {
     node: &'n Node,
     /// Whether the store has the marks.
     is_shared: bool,
@@ -69,7 +69,7 @@ pub(crate) struct ReplayLedger<'n> {
 
 impl<'n> ReplayLedger<'n> {
     /// First adds the replays that a restore has lost to the store.
-    pub(crate) fn open(node: &'n Node) -> Result<Self, DeadLetterError> {
+    pub(super) fn open(node: &'n Node) -> Result<Self, DeadLetterError> {
         let mut ledger = Self {
             node,
             is_shared: !node.log.is_embedded() && node.plans.format_level() >= FormatLevel::STORED_REPLAYS,
@@ -90,7 +90,7 @@ impl<'n> ReplayLedger<'n> {
         Ok(ledger)
     }
 
-    pub(crate) fn state(&mut self, partition: PartitionId, offset: Offset) -> Result<ReplayState, DeadLetterError> {
+    pub(super) fn state(&mut self, partition: PartitionId, offset: Offset) -> Result<ReplayState, DeadLetterError> {
         let is_marked_here = self.node.dead_letter_file.is_replayed(partition, offset)?;
         if !self.is_shared {
             return Ok(if is_marked_here { ReplayState::Replayed } else { ReplayState::Pending });
@@ -115,12 +115,12 @@ impl<'n> ReplayLedger<'n> {
     }
 
     /// Lets a dead letter in the state `Unknown` be replayed.
-    pub(crate) fn release(&mut self, partition: PartitionId, offset: Offset) -> Result<(), DeadLetterError> {
+    pub(super) fn release(&mut self, partition: PartitionId, offset: Offset) -> Result<(), DeadLetterError> {
         self.change(block_of(partition, offset), |marks| marks.release(offset))
     }
 
     /// Appends those dead letters that no other replay has claimed meanwhile, and returns their number.
-    pub(crate) fn replay(&mut self, mut letters: Vec<DeadLetter>) -> Result<u64, DeadLetterError> {
+    pub(super) fn replay(&mut self, mut letters: Vec<DeadLetter>) -> Result<u64, DeadLetterError> {
         let began = Instant::now();
         let id = Nonce(entropy::number());
         let claimed = if self.is_shared { self.claim(id, &mut letters)? } else { BTreeMap::new() };
@@ -134,9 +134,9 @@ impl<'n> ReplayLedger<'n> {
         }
 
         let level = self.node.plans.format_level();
-        let places: Vec<_> = letters.iter().map(|letter| (letter.partition, letter.offset)).collect();
+        let places: Vec<_> = letters.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
         let records: Vec<NewRecord> =
-            letters.into_iter().map(|letter| letter.into_replay(clock::wall(), level)).collect();
+            letters.into_iter().map(|dead_letter| dead_letter.into_replay(clock::wall(), level)).collect();
         self.node.log.append(&records)?;
         crash::at(CrashPoint::InReplay);
 
@@ -154,8 +154,8 @@ impl<'n> ReplayLedger<'n> {
         letters: &mut Vec<DeadLetter>,
     ) -> Result<BTreeMap<Block, BTreeSet<Offset>>, DeadLetterError> {
         let mut claimed: BTreeMap<Block, BTreeSet<Offset>> = BTreeMap::new();
-        for letter in &*letters {
-            claimed.entry(block_of(letter.partition, letter.offset)).or_default().insert(letter.offset);
+        for dead_letter in &*letters {
+            claimed.entry(block_of(dead_letter.partition, dead_letter.offset)).or_default().insert(dead_letter.offset);
         }
         let partitions = Vec::from_iter(BTreeSet::from_iter(claimed.keys().map(|(partition, _)| *partition)));
         let log_ends = self.node.log.ends(&partitions)?;
@@ -170,12 +170,14 @@ impl<'n> ReplayLedger<'n> {
             offsets.retain(|offset| marks.claim_of(*offset).is_some_and(|claim| claim.id == id));
             self.blocks.insert(*block, marks);
         }
-        letters.retain(|letter| claimed[&block_of(letter.partition, letter.offset)].contains(&letter.offset));
+        letters.retain(|dead_letter| {
+            claimed[&block_of(dead_letter.partition, dead_letter.offset)].contains(&dead_letter.offset)
+        });
         Ok(claimed)
     }
 
     /// Stores the marks that only this node had. Then deletes the blocks before `needed_from`, if that is given.
-    pub(crate) fn finish(mut self, needed_from: Option<&OffsetVector>) -> Result<(), DeadLetterError> {
+    pub(super) fn finish(mut self, needed_from: Option<&OffsetVector>) -> Result<(), DeadLetterError> {
         for (block, offsets) in std::mem::take(&mut self.local_only) {
             self.mark(block, &offsets)?;
         }
@@ -220,7 +222,7 @@ impl<'n> ReplayLedger<'n> {
     }
 
     /// Marks what the lost cluster has replayed after the copy was made. Returns [`Restore::unsearched_before`].
-    fn recover(&mut self, restore: &Restore) -> Result<OffsetVector, DeadLetterError> {
+    fn recover(&mut self, restore: &ClusterRestore) -> Result<OffsetVector, DeadLetterError> {
         let plan = self.node.plans.latest();
         let mut unsearched = OffsetVector::default();
         let mut is_complete = true;

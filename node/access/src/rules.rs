@@ -4,13 +4,6 @@
 //! some objects of the definitions, which are listed by name or by owning team.
 
 mod parse;
-
-pub(crate) fn describe_only(objects: &ObjectScope, places: &PlaceScope) -> String {
-    let mut parts = vec![objects.to_string(), places.to_string()];
-    parts.retain(|part| !part.is_empty());
-    parts.join(", ")
-}
-
 #[cfg(test)]
 mod tests;
 
@@ -224,4 +217,11 @@ pub(crate) fn trusted_url(text: &str) -> Result<Uri, String> {
         Some((_, Some("http"))) => Err(format!("`{text}` is not encrypted; write https://, or use loopback")),
         _ => Err("this is not a URL without credentials; write https://HOST/PATH".to_owned()),
     }
+}
+
+/// The restrictions of a grant, for messages.
+pub(crate) fn describe_only(objects: &ObjectScope, places: &PlaceScope) -> String {
+    let mut parts = vec![objects.to_string(), places.to_string()];
+    parts.retain(|part| !part.is_empty());
+    parts.join(", ")
 }

@@ -221,7 +221,7 @@ impl<'n> ReplayLedger<'n> {
         Ok(())
     }
 
-    /// Marks what the lost cluster has replayed after the copy was made. Returns [`Restore::unsearched_before`].
+    /// Marks what the lost cluster replayed after the copy was made. Returns [`ClusterRestore::unsearched_before`].
     fn recover(&mut self, restore: &ClusterRestore) -> Result<OffsetVector, DeadLetterError> {
         let plan = self.node.plans.latest();
         let mut unsearched = OffsetVector::default();

@@ -15,6 +15,7 @@ use crate::audit::{AuditLog, AuditTarget};
 use crate::authenticator::CallerAuthenticator;
 use crate::calls::ClientApi;
 use crate::counts::{AccessCounts, AccessSample};
+use crate::identity;
 use crate::jwt::KeyStore;
 use crate::limits::UsageTable;
 use crate::rules::AccessRules;
@@ -165,10 +166,10 @@ impl AccessControl {
         watch.detach();
     }
 
-    /// See [`AccessRules::unshared_places`].
+    /// See [`identity::unshared_places`].
     #[must_use]
     pub fn unshared_places(&self, declared: &DeclaredPlaces) -> Vec<String> {
-        self.rules.get().unshared_places(declared)
+        identity::unshared_places(&self.rules.get(), declared)
     }
 
     /// Whether a node that has just started should not be ready yet, because an issuer has not supplied its keys.

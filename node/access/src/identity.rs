@@ -2,6 +2,7 @@
 //!
 //! A grant in the access file assigns roles to a subject (`to`), either for all objects or for those under `only`.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use featuregrid_protocol::plan::{DeclaredPlaces, ObjectScope, PlaceRights, PlaceScope};
@@ -100,6 +101,25 @@ impl CallerIdentity {
     pub fn has_unlimited(&self, role: AccessRole) -> bool {
         self.roles.contains(role) && self.scopes[role as usize].is_none()
     }
+}
+
+/// A warning for each object in force that one of its definers could not declare as it is.
+pub(crate) fn unshared_places(rules: &AccessRules, declared: &DeclaredPlaces) -> Vec<String> {
+    let subjects: BTreeSet<&str> = rules.grants.iter().map(|grant| &*grant.to).collect();
+    let mut warnings = Vec::new();
+    for to in subjects {
+        let is_subject =
+            |subject: &GrantSubject| rules.grants.iter().any(|grant| grant.to == to && grant.subject == *subject);
+        let caller = CallerIdentity::new(to, rules, is_subject);
+        let Some(define) = caller.scope(&[AccessRole::Define]) else { continue };
+        warnings.extend(
+            caller
+                .place_rights(&define, declared)
+                .refusals()
+                .map(|refusal| format!("an object keeps running, but cannot be changed: {to} may not {refusal}")),
+        );
+    }
+    warnings
 }
 
 /// The union of scopes, where `None` means all objects. The union of no scopes is empty.

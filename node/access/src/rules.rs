@@ -7,7 +7,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
@@ -16,16 +16,15 @@ use featuregrid_base::text_file;
 use featuregrid_protocol::client::is_loopback;
 use featuregrid_protocol::diagnostics::location::LocatedText;
 use featuregrid_protocol::diagnostics::suggest;
-use featuregrid_protocol::plan::{DeclaredPlaces, ObjectKind, ObjectScope, PlaceScope, Plan};
+use featuregrid_protocol::plan::{ObjectKind, ObjectScope, PlaceScope, Plan};
 use featuregrid_protocol::time::Timestamp;
 use hyper::Uri;
 use serde_json::Value;
 
 use crate::api_token::Sha256Digest;
 use crate::calls::ClientApi;
-use crate::identity::CallerIdentity;
 use crate::limits::GrantLimits;
-use crate::roles::{AccessRole, RoleSet};
+use crate::roles::RoleSet;
 
 #[derive(Debug, Default)]
 pub struct AccessRules {
@@ -141,26 +140,6 @@ impl AccessRules {
                 "{place}: the definitions have no {noun} `{value}`, so this name grants nothing yet{}",
                 hint.unwrap_or_default()
             ));
-        }
-        warnings
-    }
-
-    /// A warning for each object in force that one of its definers could not declare as it is.
-    #[must_use]
-    pub fn unshared_places(&self, declared: &DeclaredPlaces) -> Vec<String> {
-        let subjects: BTreeSet<&str> = self.grants.iter().map(|grant| &*grant.to).collect();
-        let mut warnings = Vec::new();
-        for to in subjects {
-            let is_subject =
-                |subject: &GrantSubject| self.grants.iter().any(|grant| grant.to == to && grant.subject == *subject);
-            let caller = CallerIdentity::new(to, self, is_subject);
-            let Some(define) = caller.scope(&[AccessRole::Define]) else { continue };
-            warnings.extend(
-                caller
-                    .place_rights(&define, declared)
-                    .refusals()
-                    .map(|refusal| format!("an object keeps running, but cannot be changed: {to} may not {refusal}")),
-            );
         }
         warnings
     }

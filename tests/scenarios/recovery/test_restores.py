@@ -153,16 +153,23 @@ def test_node_on_another_copy_of_the_store_is_refused(servers, kafka):
         await_count(node, "paid", 1)
 
 
-def test_node_on_a_copy_with_the_same_url_is_refused(servers, kafka):
+@pytest.mark.parametrize("tool", ["store copy", "replication"])
+def test_node_on_a_copy_with_the_same_url_is_refused(servers, kafka, tool):
     shop = TwoTopics(servers, kafka)
-    store = f"{servers.slow_s3(in_memory=True).url}/shop"
+    original = servers.slow_s3(in_memory=True)
+    store = f"{original.url}/shop"
     production = Cluster(servers, *shop.flags(store), size=1)
     backup = copy(servers, store)
-    servers.slow_s3(in_memory=True)
-    featuregrid("store", "copy", backup, store)
+    replica = servers.slow_s3(in_memory=True)
+    if tool == "store copy":
+        featuregrid("store", "copy", backup, store)
+    else:
+        # The replica also gets the open lease of the running node.
+        replica.write({key: original.read(key) for key in original.keys()})
     gossip = ["--name", "stray", "--gossip", free_address(), "--seeds", production.seeds[0]]
     stray = servers.node(*shop.flags(store), *gossip, env=production.keys)
-    assert stray.process.wait() == 1 and "another copy of the store" in stray.log()
+    until("it exits", lambda: stray.process.poll() is not None)
+    assert stray.process.returncode == 1 and "on another server" in stray.log()
 
 
 def test_sink_reports_that_a_lost_split_repeats_records(servers, kafka):

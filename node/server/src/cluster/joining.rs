@@ -87,7 +87,7 @@ pub async fn prepare(
         let leases = StoredLeases::load(&**store).await;
         if !is_name_in_use(members, &**store, &leases).await {
             // The leases also tell which other nodes to wait for during the join.
-            members.prepare_join(store.location(), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
+            members.prepare_join(Arc::clone(store), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
             return Ok(task);
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -35,6 +35,7 @@ use featuregrid_actors::ownership::placement::{
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
@@ -49,6 +50,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::links::PeerLinks;
 pub use self::membership::ClusterMember;
 use self::membership::Membership;
+pub(crate) use self::message::LeaseBytes;
 use self::message::{Heartbeat, PeerMessage};
 pub use self::message::{SinkQuery, SupportedLevel};
 pub(crate) use self::read_client::PeerCalls;
@@ -201,6 +203,11 @@ impl ClusterMembers {
         node_of(&self.name)
     }
 
+    /// `None` before this node has joined.
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
+        self.membership.me().map(|(incarnation, _)| incarnation)
+    }
+
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -216,8 +223,8 @@ impl ClusterMembers {
         SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.ask(peer.member_id.address).await?.store
     }
 
-    /// Sets the location of the object store, and the members that discovery waits for.
-    pub fn prepare_join(&self, store: String, awaited: AwaitedMembers) {
+    /// Sets the object store, and the members that discovery waits for.
+    pub fn prepare_join(&self, store: Arc<dyn ObjectStore>, awaited: AwaitedMembers) {
         self.membership.store.get_or_init(|| store);
         *self.awaited.lock() = awaited;
     }

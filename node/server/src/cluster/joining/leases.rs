@@ -16,7 +16,6 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::lease::{Lease, LeaseRenewal, LeaseState};
 use featuregrid_protocol::limits::{LEASE_HOLDER, STORE_READS_MAX};
-use featuregrid_protocol::store_copy::CopyRecord;
 use featuregrid_protocol::time::Span;
 use futures_util::future::join_all;
 
@@ -68,17 +67,10 @@ impl StoredLeases {
     }
 }
 
-/// Whether the store has the lease of `holder`, and not from `store copy`. `None` if the store does not answer.
-pub(super) async fn was_created_in(store: &dyn ObjectStore, holder: Incarnation) -> Option<bool> {
-    let lease = try_get(store, &ObjectKey::Lease(holder), None).await.ok()?;
-    let copy = try_get(store, &ObjectKey::CopyRecord, None).await.ok()?;
-    let copy: Option<CopyRecord> = copy.and_then(|object| codec::decode(&object.bytes).ok());
-    Some(lease.is_some() && copy.is_none_or(|copy| !copy.leases.contains(&holder)))
-}
-
 /// Whether `holder` runs on this store, and not on a copy. `None` if the store does not answer.
 pub(super) async fn is_renewed(store: &dyn ObjectStore, holder: Incarnation) -> Option<bool> {
-    if ask(store, holder).await.is_some() {
+    // The first probe fails if another node writes its own at the same time.
+    if ask(store, holder).await.is_some() || ask(store, holder).await.is_some() {
         return Some(true);
     }
     try_get(store, &ObjectKey::Lease(holder), None).await.ok().map(|_| false)

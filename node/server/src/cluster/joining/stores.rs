@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
@@ -14,9 +15,19 @@ use featuregrid_protocol::ids::Incarnation;
 use futures_util::future::join_all;
 
 use super::{LISTING_INTERVAL, leases};
-use crate::cluster::peers::{ClusterMember, ClusterMembers};
+use crate::cluster::peers::{ClusterMember, ClusterMembers, LeaseBytes};
 
 const ADVICE: &str = "give all nodes the same store.url and S3 endpoint; to change them, stop all nodes first";
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A comparison is repeated if the holder has renewed its lease meanwhile.
+const COMPARISONS_MAX: usize = 5;
+
+enum LeaseComparison {
+    Equal,
+    Different,
+    /// The peer runs an earlier release.
+    Unsupported,
+}
 
 #[derive(Clone)]
 struct StoreComparison {
@@ -34,31 +45,65 @@ impl StoreComparison {
         self.confirmed.retain(|known| peers.iter().any(|peer| peer.member.incarnation == *known));
         peers.retain(|peer| !self.confirmed.contains(&peer.member.incarnation));
 
-        let locations = join_all(peers.iter().map(|peer| self.members.store_of(peer))).await;
-        for (peer, location) in peers.iter().zip(locations) {
-            let Some(location) = location else { continue };
-            match self.is_own_store(peer, &location).await {
+        let verdicts = join_all(peers.iter().map(|peer| self.is_own_store(peer))).await;
+        for (peer, is_own_store) in peers.iter().zip(verdicts) {
+            match is_own_store {
                 Some(true) => self.confirmed.extend([peer.member.incarnation]),
-                Some(false) => {
-                    let own = self.store.location();
-                    return Some(format!(
-                        "{} uses another copy of the store, at {location}, than this one at {own}",
-                        peer.name
-                    ));
-                }
+                Some(false) => return Some(self.describe(peer).await),
                 None => {}
             }
         }
         None
     }
 
+    async fn describe(&self, peer: &ClusterMember) -> String {
+        let own = self.store.location();
+        let place = match self.members.store_of(peer).await {
+            Some(location) if location == own => format!("which has the same URL {own} on another server or disk"),
+            Some(location) => format!("at {location} instead of {own}"),
+            None => format!("instead of {own}"),
+        };
+        format!("{} uses another copy of the store, {place}", peer.name)
+    }
+
+    /// Two nodes use the same store if they read the same leases. A copy may contain the lease of one of them, but the
+    /// other was written after the copy was made. Locations would not tell: copies on two servers can have the same
+    /// one, and a folder can be mounted in several places.
+    ///
     /// `None` if that cannot be told at present.
-    async fn is_own_store(&self, peer: &ClusterMember, location: &str) -> Option<bool> {
-        // Copies on two servers can have the same location.
-        if location == self.store.location() && leases::was_created_in(&*self.store, peer.member.incarnation).await? {
+    async fn is_own_store(&self, peer: &ClusterMember) -> Option<bool> {
+        for holder in [self.members.incarnation()?, peer.member.incarnation] {
+            match self.compare_lease(peer, holder).await? {
+                LeaseComparison::Equal => {}
+                LeaseComparison::Different => return Some(false),
+                LeaseComparison::Unsupported => return self.probe_earlier_release(peer).await,
+            }
+        }
+        Some(true)
+    }
+
+    async fn compare_lease(&self, peer: &ClusterMember, holder: Incarnation) -> Option<LeaseComparison> {
+        for _ in 0..COMPARISONS_MAX {
+            let before = LeaseBytes::read(&*self.store, holder).await.ok()?;
+            let call = self.members.calls_to(peer.member.incarnation).lease(holder);
+            let Some(of_peer) = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()? else {
+                return Some(LeaseComparison::Unsupported);
+            };
+            if of_peer == before {
+                return Some(LeaseComparison::Equal);
+            }
+            // Each write of a lease has a new nonce, so equal bytes prove that nothing was written in between.
+            if LeaseBytes::read(&*self.store, holder).await.ok()? == before {
+                return Some(LeaseComparison::Different);
+            }
+        }
+        None
+    }
+
+    async fn probe_earlier_release(&self, peer: &ClusterMember) -> Option<bool> {
+        if self.members.store_of(peer).await? == self.store.location() {
             return Some(true);
         }
-        // One store can have several spellings, for example a folder that is mounted in different places.
         let renews_here = leases::is_renewed(&*self.store, peer.member.incarnation).await?;
         // A member that has stopped meanwhile renews its lease nowhere.
         (renews_here || self.members.store_of(peer).await.is_some()).then_some(renews_here)

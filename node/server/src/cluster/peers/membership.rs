@@ -15,6 +15,7 @@ use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, HeartbeatChange, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
 };
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
@@ -164,8 +165,7 @@ pub(super) struct Membership {
     pub(super) unresponsive_nodes: Mutex<UnresponsiveNodes<NodeId>>,
     /// Notified of each heartbeat.
     pub(super) heard: Notify,
-    /// The location of the object store.
-    pub(super) store: OnceLock<String>,
+    pub(super) store: OnceLock<Arc<dyn ObjectStore>>,
     /// The last clock comparison with a peer whose clock agrees with the object store's: when it was made, and how far
     /// the local clock was ahead.
     pub(super) verified_time: Mutex<Option<(MonotonicTime, Span)>>,

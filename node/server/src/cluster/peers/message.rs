@@ -6,8 +6,12 @@
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{HeartbeatChange, MemberIntent};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::sinks::SinkStatus;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_erasure::ErasureFindings;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec::{FingerprintList, StoredRecord, known_fingerprints};
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -133,6 +137,33 @@ impl StoredRecord for SnapshotSizes {
     const KIND: u16 = 49;
     const VERSION: u16 = 1;
     const NAME: &'static str = "sizes of snapshots";
+}
+
+/// The request of `Peer.Lease`: the holder of the lease.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LeaseQuery(pub(super) Incarnation);
+
+impl StoredRecord for LeaseQuery {
+    const KIND: u16 = 84;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "query for a lease";
+}
+
+/// The bytes of a lease object, or `None` if the store lacks it. The reply to `Peer.Lease`.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LeaseBytes(Option<Vec<u8>>);
+
+impl StoredRecord for LeaseBytes {
+    const KIND: u16 = 85;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "bytes of a lease";
+}
+
+impl LeaseBytes {
+    pub(crate) async fn read(store: &dyn ObjectStore, holder: Incarnation) -> Result<Self, ClassifiedError> {
+        let lease = try_get(store, &ObjectKey::Lease(holder), None).await?;
+        Ok(Self(lease.map(|object| object.bytes.to_vec())))
+    }
 }
 
 /// The request of `Peer.Search`.

@@ -1,5 +1,5 @@
 //! The client for requests to other nodes: forwarded reads, and queries about format levels, sinks, backfills,
-//! snapshots, usage and erased keys. All messages are encrypted with the cluster's keys.
+//! snapshots, usage, leases and erased keys. All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,7 +24,9 @@ use tonic::Response;
 use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
-use super::message::{NodeFindings, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel};
+use super::message::{
+    LeaseBytes, LeaseQuery, NodeFindings, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel,
+};
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{ReadError, RemoteReply, RemoteRequest, TableReply, TableRequest};
 use crate::tls::NodeDialer;
@@ -159,6 +161,15 @@ impl PeerCalls {
         let Self { client, member } = self;
         let reply = client.grpc(member.node)?.snapshots(client.seal(&[])?).await?;
         Ok(client.open::<SnapshotSizes>(reply)?.0.into_iter().collect())
+    }
+
+    /// The lease of `holder` in the peer's object store. `None` if the peer's release lacks this call.
+    pub(crate) async fn lease(self, holder: Incarnation) -> anyhow::Result<Option<LeaseBytes>> {
+        let Self { client, member } = self;
+        match client.grpc(member.node)?.lease(client.seal(&codec::encode(&LeaseQuery(holder))?)?).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
+            reply => client.open(reply?).map(Some),
+        }
     }
 
     pub(crate) async fn table(self, request: TableRequest, deadline: Instant) -> TableReply {

@@ -20,7 +20,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::membership::Membership;
 use super::message::{
-    Envelope, NodeFindings, PeerMessage, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel,
+    Envelope, LeaseBytes, LeaseQuery, NodeFindings, PeerMessage, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes,
+    SupportedLevel,
 };
 use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
@@ -133,9 +134,15 @@ impl Peer for SealedCalls {
     async fn store(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         // Only a node that has joined a cluster answers.
         started(self.membership.me())?;
-        let location = started(self.membership.store.get())?;
+        let location = started(self.membership.store.get())?.location();
         self.open(ANY_CLUSTER, &request.into_inner().body)?;
         Ok(Response::new(Sealed { body: self.keyring.seal(ANY_CLUSTER, location.as_bytes()) }))
+    }
+
+    async fn lease(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let LeaseQuery(holder) = decode(&self.open_request(request)?)?;
+        let lease = LeaseBytes::read(&**started(self.membership.store.get())?, holder).await;
+        self.reply(&lease.map_err(|error| Status::unavailable(error.to_string()))?)
     }
 
     async fn ask(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {

@@ -30,7 +30,8 @@ def test_backfill_of_a_team_is_not_cancelled_in_silence(servers, kafka):
     assert "cancels the running backfill of owner `ads`" in node.command("plan", described).stderr
     assert "nothing was applied" in refusal(node, "apply", "--only", described, "--wait", "10s", env=environment)
     assert "may not cancel" in refusal(node, "apply", "--cancel", env=environment)
-    assert "repeat the import" in refusal(node, "import", "payments", old_events(servers), *UNTIL, env=environment)
+    advice = refusal(node, "import", "payments", old_events(servers), *UNTIL, env=environment)
+    assert "a long enough --wait" in advice and "--cancel" not in advice
     assert node.json("status")[0]["backfill"]["state"] == "running"
 
     # This backfill ends with a newer version of the platform's view, so the served one would not last.

@@ -153,6 +153,23 @@ def test_node_on_another_copy_of_the_store_is_refused(servers, kafka):
         await_count(node, "paid", 1)
 
 
+def test_node_that_has_restarted_since_the_copy_is_refused(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    production = Cluster(servers, *shop.flags(), size=2)
+    backup = copy(servers, f"file://{shop.folder}")
+    for _ in range(2):
+        production.restart(production[1])
+    assert production[1].stop() == 0
+
+    # The copy gives the node an incarnation that gossip knows to be outdated.
+    gossip = ["--name", production[1].name, "--gossip", production.seeds[1], "--seeds", ",".join(production.seeds)]
+    stray = servers.node(*shop.flags(backup), *gossip, env=production.keys)
+    until("it exits or serves", lambda: not stray.is_alive() or stray.http("/readyz")[0] == 200)
+    assert stray.process.poll() == 1 and f"node-0 ({production.seeds[0]}) uses another copy" in stray.log()
+    production[1].start()
+    production.complete()
+
+
 @pytest.mark.parametrize("tool", ["store copy", "replication"])
 def test_node_on_a_copy_with_the_same_url_is_refused(servers, kafka, tool):
     shop = TwoTopics(servers, kafka)

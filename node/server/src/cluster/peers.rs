@@ -53,8 +53,8 @@ use self::membership::Membership;
 pub(crate) use self::message::LeaseBytes;
 use self::message::{Heartbeat, PeerMessage};
 pub use self::message::{SinkQuery, SupportedLevel};
-pub(crate) use self::read_client::PeerCalls;
 use self::read_client::PeerReadClient;
+pub(crate) use self::read_client::{DirectCalls, PeerCalls};
 pub use self::seeds::JoinedSeed;
 use self::seeds::SeedProbe;
 pub use self::server::PeerRequests;
@@ -218,9 +218,16 @@ impl ClusterMembers {
         SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.find(&self.settings.seeds).await
     }
 
-    /// The location of a member's object store; `None` if it does not answer.
-    pub async fn store_of(&self, peer: &ClusterMember) -> Option<String> {
-        SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.ask(peer.member_id.address).await?.store
+    /// The current addresses of the seeds, apart from this node's.
+    pub(crate) async fn seed_addresses(&self) -> Vec<SocketAddr> {
+        let mut addresses = seeds::current_addresses(&self.settings.seeds).await;
+        addresses.retain(|address| *address != self.address);
+        addresses
+    }
+
+    /// The location of another node's object store; `None` if it does not answer.
+    pub async fn store_of(&self, address: SocketAddr) -> Option<String> {
+        SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.ask(address).await?.store
     }
 
     /// Sets the object store, and the members that discovery waits for.
@@ -252,6 +259,10 @@ impl ClusterMembers {
 
     pub(crate) fn calls_to(&self, member: Incarnation) -> PeerCalls {
         PeerCalls { client: Arc::clone(&self.read_client), member }
+    }
+
+    pub(crate) fn calls_at(&self, address: SocketAddr) -> DirectCalls {
+        DirectCalls { client: Arc::clone(&self.read_client), address }
     }
 
     /// How many nodes are to hold each range.

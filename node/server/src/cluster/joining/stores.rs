@@ -1,9 +1,10 @@
-//! Finds the members of the cluster that run on another store than this node.
+//! Finds the members and seeds of the cluster that run on another store than this node.
 //!
 //! All copies of a store have the same cluster id, so their nodes find each other by gossip. They would serve different
 //! definitions and erasures under one address, and each side would own all ranges.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::Incarnation;
 use futures_util::future::join_all;
 
-use super::{LISTING_INTERVAL, leases};
-use crate::cluster::peers::{ClusterMember, ClusterMembers, LeaseBytes};
+use super::{LISTING_INTERVAL, display_name, leases};
+use crate::cluster::peers::{ClusterMembers, LeaseBytes};
 
 const ADVICE: &str = "give all nodes the same store.url and S3 endpoint; to change them, stop all nodes first";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,26 +30,33 @@ enum LeaseComparison {
     Unsupported,
 }
 
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct RunningPeer {
+    address: SocketAddr,
+    incarnation: Incarnation,
+    /// `None` for a seed that gossip has not found.
+    name: Option<String>,
+}
+
 #[derive(Clone)]
 struct StoreComparison {
     members: Arc<ClusterMembers>,
     store: Arc<dyn ObjectStore>,
-    /// The members that are known to use this store.
-    confirmed: BTreeSet<Incarnation>,
+    /// The peers that are known to use this store.
+    confirmed: BTreeSet<RunningPeer>,
 }
 
 impl StoreComparison {
-    /// Describes a member that uses another store. One that does not answer is asked again by the next call.
+    /// Describes a peer that uses another store. One that does not answer is asked again by the next call.
     async fn find_other(&mut self) -> Option<String> {
-        let mut peers = self.members.all();
-        peers.retain(|peer| peer.is_up() && peer.member.node() != self.members.node());
-        self.confirmed.retain(|known| peers.iter().any(|peer| peer.member.incarnation == *known));
-        peers.retain(|peer| !self.confirmed.contains(&peer.member.incarnation));
+        let mut peers = self.running_peers().await;
+        self.confirmed.retain(|known| peers.contains(known));
+        peers.retain(|peer| !self.confirmed.contains(peer));
 
         let verdicts = join_all(peers.iter().map(|peer| self.is_own_store(peer))).await;
-        for (peer, is_own_store) in peers.iter().zip(verdicts) {
+        for (peer, is_own_store) in peers.into_iter().zip(verdicts) {
             match is_own_store {
-                Some(true) => self.confirmed.extend([peer.member.incarnation]),
+                Some(true) => self.confirmed.extend([peer]),
                 Some(false) => return Some(self.describe(peer).await),
                 None => {}
             }
@@ -56,14 +64,43 @@ impl StoreComparison {
         None
     }
 
-    async fn describe(&self, peer: &ClusterMember) -> String {
+    /// The live members, and the seeds of this cluster that are not among them. Gossip alone is not enough: a node on
+    /// an old copy repeats one of its earlier incarnations, and the other nodes ignore it.
+    async fn running_peers(&self) -> Vec<RunningPeer> {
+        let mut peers = Vec::new();
+        for peer in self.members.all() {
+            if peer.is_up() && peer.member.node() != self.members.node() {
+                let (address, incarnation) = (peer.member_id.address, peer.member.incarnation);
+                peers.push(RunningPeer { address, incarnation, name: Some(peer.name) });
+            }
+        }
+
+        let mut seeds = self.members.seed_addresses().await;
+        seeds.retain(|seed| peers.iter().all(|peer| peer.address != *seed));
+        let running_seeds = join_all(seeds.into_iter().map(|address| self.identify(address))).await;
+        peers.extend(running_seeds.into_iter().flatten());
+        peers
+    }
+
+    /// `None` if no node of this cluster answers at the address.
+    async fn identify(&self, address: SocketAddr) -> Option<RunningPeer> {
+        let call = self.members.calls_at(address).incarnation();
+        let incarnation = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()?;
+        Some(RunningPeer { address, incarnation, name: None })
+    }
+
+    async fn describe(&self, peer: RunningPeer) -> String {
         let own = self.store.location();
-        let place = match self.members.store_of(peer).await {
-            Some(location) if location == own => format!("which has the same URL {own} on another server or disk"),
-            Some(location) => format!("at {location} instead of {own}"),
-            None => format!("instead of {own}"),
+        let place = match self.members.store_of(peer.address).await {
+            Some(location) if location == own => format!(", which has the same URL {own} on another server or disk"),
+            Some(location) => format!(", at {location} instead of {own}"),
+            None => String::new(),
         };
-        format!("{} uses another copy of the store, {place}", peer.name)
+        let name = match peer.name {
+            Some(name) => name,
+            None => display_name(&*self.store, peer.incarnation).await,
+        };
+        format!("{name} ({}) uses another copy of the store{place}", peer.address)
     }
 
     /// Two nodes use the same store if they read the same leases. A copy may contain the lease of one of them, but the
@@ -71,8 +108,8 @@ impl StoreComparison {
     /// one, and a folder can be mounted in several places.
     ///
     /// `None` if that cannot be told at present.
-    async fn is_own_store(&self, peer: &ClusterMember) -> Option<bool> {
-        for holder in [self.members.incarnation()?, peer.member.incarnation] {
+    async fn is_own_store(&self, peer: &RunningPeer) -> Option<bool> {
+        for holder in [self.members.incarnation()?, peer.incarnation] {
             match self.compare_lease(peer, holder).await? {
                 LeaseComparison::Equal => {}
                 LeaseComparison::Different => return Some(false),
@@ -82,10 +119,10 @@ impl StoreComparison {
         Some(true)
     }
 
-    async fn compare_lease(&self, peer: &ClusterMember, holder: Incarnation) -> Option<LeaseComparison> {
+    async fn compare_lease(&self, peer: &RunningPeer, holder: Incarnation) -> Option<LeaseComparison> {
         for _ in 0..COMPARISONS_MAX {
             let before = LeaseBytes::read(&*self.store, holder).await.ok()?;
-            let call = self.members.calls_to(peer.member.incarnation).lease(holder);
+            let call = self.members.calls_at(peer.address).lease(holder);
             let Some(of_peer) = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()? else {
                 return Some(LeaseComparison::Unsupported);
             };
@@ -100,22 +137,22 @@ impl StoreComparison {
         None
     }
 
-    async fn probe_earlier_release(&self, peer: &ClusterMember) -> Option<bool> {
-        if self.members.store_of(peer).await? == self.store.location() {
+    async fn probe_earlier_release(&self, peer: &RunningPeer) -> Option<bool> {
+        if self.members.store_of(peer.address).await? == self.store.location() {
             return Some(true);
         }
-        let renews_here = leases::is_renewed(&*self.store, peer.member.incarnation).await?;
+        let renews_here = leases::is_renewed(&*self.store, peer.incarnation).await?;
         // A member that has stopped meanwhile renews its lease nowhere.
-        (renews_here || self.members.store_of(peer).await.is_some()).then_some(renews_here)
+        (renews_here || self.members.store_of(peer.address).await.is_some()).then_some(renews_here)
     }
 }
 
-/// Compares the stores of the members that a starting node has discovered. Returns the task that reports those that it
-/// discovers later, for example when a network partition ends.
+/// Compares the stores of the peers that a starting node can reach. Returns the task that reports those that it reaches
+/// later, for example when a network partition ends.
 ///
 /// # Errors
 ///
-/// A member uses another store.
+/// A peer uses another store.
 pub async fn require_same_store(
     members: &Arc<ClusterMembers>,
     store: &Arc<dyn ObjectStore>,
@@ -123,7 +160,7 @@ pub async fn require_same_store(
     let mut comparison =
         StoreComparison { members: Arc::clone(members), store: Arc::clone(store), confirmed: BTreeSet::new() };
     if let Some(other) = comparison.find_other().await {
-        return Err(ClassifiedError::refused(format!("the node {other}; {ADVICE}")));
+        return Err(ClassifiedError::refused(format!("{other}; {ADVICE}")));
     }
 
     Ok(tasks::spawn(TaskKind::ClusterJoin, comparison, report_other_stores))

@@ -96,17 +96,43 @@ impl PeerReadClient {
             return Ok(client.clone());
         }
 
+        let client = self.connect(address)?;
+        channels.retain(|node, _| self.membership.member_id(*node).is_some());
+        channels.insert(node, (address, client.clone()));
+        Ok(client)
+    }
+
+    fn connect(&self, address: SocketAddr) -> anyhow::Result<PeerClient<Channel>> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_INTERVAL)
             .tcp_nodelay(true);
-        let client =
-            PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(READ_MESSAGE_BYTES_MAX);
+        Ok(PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(READ_MESSAGE_BYTES_MAX))
+    }
+}
 
-        channels.retain(|node, _| self.membership.member_id(*node).is_some());
-        channels.insert(node, (address, client.clone()));
-        Ok(client)
+/// Requests to the node at an address, which need not be a member that gossip has found. They fail if it belongs to
+/// another cluster.
+pub(crate) struct DirectCalls {
+    pub(super) client: Arc<PeerReadClient>,
+    pub(super) address: SocketAddr,
+}
+
+impl DirectCalls {
+    pub(crate) async fn incarnation(self) -> anyhow::Result<Incarnation> {
+        let Self { client, address } = self;
+        let reply = client.connect(address)?.level(client.seal(&[])?).await?;
+        Ok(client.open::<SupportedLevel>(reply)?.incarnation)
+    }
+
+    /// The lease of `holder` in the peer's object store. `None` if the peer's release lacks this call.
+    pub(crate) async fn lease(self, holder: Incarnation) -> anyhow::Result<Option<LeaseBytes>> {
+        let Self { client, address } = self;
+        match client.connect(address)?.lease(client.seal(&codec::encode(&LeaseQuery(holder))?)?).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
+            reply => client.open(reply?).map(Some),
+        }
     }
 }
 
@@ -161,15 +187,6 @@ impl PeerCalls {
         let Self { client, member } = self;
         let reply = client.grpc(member.node)?.snapshots(client.seal(&[])?).await?;
         Ok(client.open::<SnapshotSizes>(reply)?.0.into_iter().collect())
-    }
-
-    /// The lease of `holder` in the peer's object store. `None` if the peer's release lacks this call.
-    pub(crate) async fn lease(self, holder: Incarnation) -> anyhow::Result<Option<LeaseBytes>> {
-        let Self { client, member } = self;
-        match client.grpc(member.node)?.lease(client.seal(&codec::encode(&LeaseQuery(holder))?)?).await {
-            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-            reply => client.open(reply?).map(Some),
-        }
     }
 
     pub(crate) async fn table(self, request: TableRequest, deadline: Instant) -> TableReply {

@@ -68,6 +68,12 @@ impl SeedProbe<'_> {
     }
 }
 
+/// Looks up each name once, and leaves out those that cannot be resolved now.
+pub(super) async fn current_addresses(seeds: &[String]) -> Vec<SocketAddr> {
+    let lookups = seeds.iter().map(|name| tokio::time::timeout(REPLY_TIMEOUT, tokio::net::lookup_host(name)));
+    join_all(lookups).await.into_iter().filter_map(|lookup| lookup.ok()?.ok()).flatten().collect()
+}
+
 async fn resolve(name: &str) -> Vec<SocketAddr> {
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     let mut backoff = RetryPolicy::OUTAGE.backoff();

@@ -57,7 +57,10 @@ def test_security(servers):
 
 
 def test_recovery(servers, kafka, s3, uv):
+    first_folder = servers.path("data")
     replacements = {
+        "/DATA": first_folder,
+        " --data drill": "",
         "s3://BUCKET": s3.url,
         "s3://BACKUPS": f"{s3.url}/backups",
         "...": f"--definitions definitions.yaml --brokers {kafka.address} --data $(mktemp -d)",
@@ -72,12 +75,17 @@ def test_recovery(servers, kafka, s3, uv):
 
         Topic(kafka, name="payments")
         guide.add_feature()
+        guide.start(f"featuregrid serve --definitions definitions.yaml --brokers {kafka.address} --data {first_folder}")
+        guide.stop()
+        guide.run("store copy file://")
         guide.start(serve := guide.filled("featuregrid serve ... --store s3://BUCKET/PREFIX --snapshot-interval 1s"))
         guide.push_payments()
         guide.run("snapshot wait")
         assert "payments" in guide.run("status")
         guide.stop()
-        guide.run("store copy")
+        guide.run("store copy s3://BUCKET/PREFIX")
+        guide.run("store copy s3://BACKUPS/even")
+        recover(guide.take("--drill"))
 
         listed = guide.run("snapshot ls")
         parts = [it for it in s3.files.glob("PREFIX/part/*/*/*") if it.name in listed]

@@ -165,9 +165,29 @@ def test_node_that_has_restarted_since_the_copy_is_refused(servers, kafka):
     gossip = ["--name", production[1].name, "--gossip", production.seeds[1], "--seeds", ",".join(production.seeds)]
     stray = servers.node(*shop.flags(backup), *gossip, env=production.keys)
     until("it exits or serves", lambda: not stray.is_alive() or stray.http("/readyz")[0] == 200)
-    assert stray.process.poll() == 1 and f"node-0 ({production.seeds[0]}) uses another copy" in stray.log()
+    assert stray.process.poll() == 1 and f"({production.seeds[0]}) uses another copy" in stray.log()
+    # The refused node has written nothing, so the copy is still a backup.
+    featuregrid("store", "copy", f"file://{shop.folder}", backup)
     production[1].start()
     production.complete()
+
+
+def test_node_that_is_reached_later_on_another_copy_owns_nothing(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    production = Cluster(servers, *shop.flags(), size=1)
+    backup = copy(servers, f"file://{shop.folder}")
+    production[0].freeze()
+    gossip = ["--name", "stray", "--gossip", free_address(), "--seeds", production.seeds[0]]
+    stray = servers.node(*shop.flags(backup), *gossip, env=production.keys).ready()
+    stray.command("snapshot", "wait", *WAIT)
+    production[0].resume()
+    until("it is reported", lambda: "another copy of the store" in production[0].log())
+    stray.kill()
+
+    production.taken_over()
+    send(shop.payments)
+    await_count(production[0], "paid", 1)
+    production[0].command("snapshot", "wait", *WAIT)
 
 
 @pytest.mark.parametrize("tool", ["store copy", "replication"])

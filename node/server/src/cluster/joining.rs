@@ -4,7 +4,7 @@
 //!   Starting would create a second cluster.
 //! - The store is in use by nodes that this node cannot reach.
 //!
-//! Either is reported as an *obstacle*, a reason for waiting that the node's status shows. After the node has joined,
+//! Either is reported as an *obstacle*, a reason for waiting that the node's status shows. In addition,
 //! `stores` checks that all members use the same copy of the store.
 //!
 //! The users of a store are found by their leases. Each run of a node's process, an *incarnation*, holds one lease
@@ -32,7 +32,7 @@ use featuregrid_protocol::lease::NodeName;
 use futures_util::future::join_all;
 
 use self::leases::StoredLeases;
-pub use self::stores::require_same_store;
+pub use self::stores::{require_same_store, require_store_of_seeds};
 use super::peers::{ClusterMembers, JoinedSeed};
 use crate::state::plans::PlanRegistry;
 

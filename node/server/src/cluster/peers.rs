@@ -22,6 +22,7 @@ mod message;
 mod seeds;
 mod server;
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -261,8 +262,13 @@ impl ClusterMembers {
         PeerCalls { client: Arc::clone(&self.read_client), member }
     }
 
-    pub(crate) fn calls_at(&self, address: SocketAddr) -> DirectCalls {
-        DirectCalls { client: Arc::clone(&self.read_client), address }
+    pub(crate) fn calls_at(&self, cluster: Nonce, address: SocketAddr) -> DirectCalls {
+        DirectCalls { client: Arc::clone(&self.read_client), cluster, address }
+    }
+
+    /// See [`Membership::set_foreign`].
+    pub(crate) fn set_foreign(&self, foreign: BTreeSet<Incarnation>) {
+        self.membership.set_foreign(foreign);
     }
 
     /// How many nodes are to hold each range.

@@ -91,6 +91,10 @@ impl Node {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
         let stored_cluster = require_restorable(&objects).await?;
+        if let (Some(members), Some(stored)) = (&settings.cluster_members, &stored_cluster) {
+            let comparison = joining::require_store_of_seeds(members, &objects, stored.log.cluster);
+            comparison.await.map_err(NodeStartError::Restore)?;
+        }
         let restores = restores::begin(&*objects, stored_cluster.as_ref(), settings.store_use).await;
         let restores = restores.map_err(NodeStartError::Restore)?;
         let stored_control_log = stored_cluster.map(|cluster| cluster.log);
@@ -120,7 +124,8 @@ impl Node {
         let (started, ownership_task) =
             acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_control_log).await?;
         if let Some(members) = &settings.cluster_members {
-            tasks.push(joining::require_same_store(members, &objects).await.map_err(NodeStartError::Restore)?);
+            let comparison = joining::require_same_store(members, &objects, started.cluster);
+            tasks.push(comparison.await.map_err(NodeStartError::Restore)?);
             tasks.push(joining::store_name(members, Arc::clone(&objects), Arc::clone(&started.plans)));
             first_to_stop
                 .push(peers::start_heartbeats(Arc::clone(members), ownership_task.ownership().replicas().clone()));

@@ -67,6 +67,12 @@ impl StoredLeases {
     }
 }
 
+/// The newest incarnation of a node that has a lease. `None` also if the store does not answer.
+pub(super) async fn newest_of(store: &dyn ObjectStore, node: NodeId) -> Option<Incarnation> {
+    let listed = try_list(store, ObjectPrefix::Leases).await?;
+    listed.iter().filter_map(|lease| lease.key.holder()).filter(|holder| holder.node == node).max()
+}
+
 /// Whether `holder` runs on this store, and not on a copy. `None` if the store does not answer.
 pub(super) async fn is_renewed(store: &dyn ObjectStore, holder: Incarnation) -> Option<bool> {
     // The first probe fails if another node writes its own at the same time.

@@ -12,7 +12,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_protocol::ids::Incarnation;
+use featuregrid_protocol::ids::{Incarnation, Nonce};
 use futures_util::future::join_all;
 
 use super::{LISTING_INTERVAL, display_name, leases};
@@ -30,76 +30,93 @@ enum LeaseComparison {
     Unsupported,
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct RunningPeer {
     address: SocketAddr,
     incarnation: Incarnation,
-    /// `None` for a seed that gossip has not found.
-    name: Option<String>,
 }
 
 #[derive(Clone)]
 struct StoreComparison {
     members: Arc<ClusterMembers>,
     store: Arc<dyn ObjectStore>,
+    cluster: Nonce,
     /// The peers that are known to use this store.
     confirmed: BTreeSet<RunningPeer>,
+    /// The peers that are known to use another store.
+    foreign: BTreeSet<RunningPeer>,
 }
 
 impl StoreComparison {
+    fn new(members: &Arc<ClusterMembers>, store: &Arc<dyn ObjectStore>, cluster: Nonce) -> Self {
+        let (members, store) = (Arc::clone(members), Arc::clone(store));
+        Self { members, store, cluster, confirmed: BTreeSet::new(), foreign: BTreeSet::new() }
+    }
+
+    /// # Errors
+    /// A peer uses another store.
+    async fn require_same(&mut self) -> Result<(), ClassifiedError> {
+        match self.find_other().await {
+            Some(other) => Err(ClassifiedError::refused(format!("{other}; {ADVICE}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Describes a peer that uses another store. One that does not answer is asked again by the next call.
     async fn find_other(&mut self) -> Option<String> {
         let mut peers = self.running_peers().await;
         self.confirmed.retain(|known| peers.contains(known));
+        self.foreign.retain(|known| peers.contains(known));
         peers.retain(|peer| !self.confirmed.contains(peer));
 
         let verdicts = join_all(peers.iter().map(|peer| self.is_own_store(peer))).await;
         for (peer, is_own_store) in peers.into_iter().zip(verdicts) {
             match is_own_store {
-                Some(true) => self.confirmed.extend([peer]),
-                Some(false) => return Some(self.describe(peer).await),
+                Some(true) => {
+                    self.foreign.remove(&peer);
+                    self.confirmed.insert(peer);
+                }
+                Some(false) => self.foreign.extend([peer]),
                 None => {}
             }
         }
-        None
+        self.members.set_foreign(self.foreign.iter().map(|peer| peer.incarnation).collect());
+        Some(self.describe(self.foreign.first()?).await)
     }
 
-    /// The live members, and the seeds of this cluster that are not among them. Gossip alone is not enough: a node on
-    /// an old copy repeats one of its earlier incarnations, and the other nodes ignore it.
+    /// The live members, and the seeds and foreign peers that answer. Gossip alone is not enough: a node on an old copy
+    /// repeats one of its earlier incarnations, and the other nodes ignore it.
     async fn running_peers(&self) -> Vec<RunningPeer> {
         let mut peers = Vec::new();
         for peer in self.members.all() {
             if peer.is_up() && peer.member.node() != self.members.node() {
-                let (address, incarnation) = (peer.member_id.address, peer.member.incarnation);
-                peers.push(RunningPeer { address, incarnation, name: Some(peer.name) });
+                peers.push(RunningPeer { address: peer.member_id.address, incarnation: peer.member.incarnation });
             }
         }
 
-        let mut seeds = self.members.seed_addresses().await;
-        seeds.retain(|seed| peers.iter().all(|peer| peer.address != *seed));
-        let running_seeds = join_all(seeds.into_iter().map(|address| self.identify(address))).await;
-        peers.extend(running_seeds.into_iter().flatten());
+        let mut others = BTreeSet::from_iter(self.members.seed_addresses().await);
+        others.extend(self.foreign.iter().map(|peer| peer.address));
+        others.retain(|address| peers.iter().all(|peer| peer.address != *address));
+        let answers = join_all(others.into_iter().map(|address| self.identify(address))).await;
+        peers.extend(answers.into_iter().flatten());
         peers
     }
 
     /// `None` if no node of this cluster answers at the address.
     async fn identify(&self, address: SocketAddr) -> Option<RunningPeer> {
-        let call = self.members.calls_at(address).incarnation();
+        let call = self.members.calls_at(self.cluster, address).incarnation();
         let incarnation = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()?;
-        Some(RunningPeer { address, incarnation, name: None })
+        Some(RunningPeer { address, incarnation })
     }
 
-    async fn describe(&self, peer: RunningPeer) -> String {
+    async fn describe(&self, peer: &RunningPeer) -> String {
         let own = self.store.location();
         let place = match self.members.store_of(peer.address).await {
             Some(location) if location == own => format!(", which has the same URL {own} on another server or disk"),
             Some(location) => format!(", at {location} instead of {own}"),
             None => String::new(),
         };
-        let name = match peer.name {
-            Some(name) => name,
-            None => display_name(&*self.store, peer.incarnation).await,
-        };
+        let name = display_name(&*self.store, peer.incarnation).await;
         format!("{name} ({}) uses another copy of the store{place}", peer.address)
     }
 
@@ -107,9 +124,15 @@ impl StoreComparison {
     /// other was written after the copy was made. Locations would not tell: copies on two servers can have the same
     /// one, and a folder can be mounted in several places.
     ///
+    /// A node that has no lease yet compares its previous one, so only a difference is conclusive then.
+    ///
     /// `None` if that cannot be told at present.
     async fn is_own_store(&self, peer: &RunningPeer) -> Option<bool> {
-        for holder in [self.members.incarnation()?, peer.incarnation] {
+        let own = match self.members.incarnation() {
+            Some(current) => Some(current),
+            None => leases::newest_of(&*self.store, self.members.node()).await,
+        };
+        for holder in own.into_iter().chain([peer.incarnation]) {
             match self.compare_lease(peer, holder).await? {
                 LeaseComparison::Equal => {}
                 LeaseComparison::Different => return Some(false),
@@ -122,7 +145,7 @@ impl StoreComparison {
     async fn compare_lease(&self, peer: &RunningPeer, holder: Incarnation) -> Option<LeaseComparison> {
         for _ in 0..COMPARISONS_MAX {
             let before = LeaseBytes::read(&*self.store, holder).await.ok()?;
-            let call = self.members.calls_at(peer.address).lease(holder);
+            let call = self.members.calls_at(self.cluster, peer.address).lease(holder);
             let Some(of_peer) = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()? else {
                 return Some(LeaseComparison::Unsupported);
             };
@@ -138,17 +161,28 @@ impl StoreComparison {
     }
 
     async fn probe_earlier_release(&self, peer: &RunningPeer) -> Option<bool> {
-        if self.members.store_of(peer.address).await? == self.store.location() {
-            return Some(true);
-        }
         let renews_here = leases::is_renewed(&*self.store, peer.incarnation).await?;
         // A member that has stopped meanwhile renews its lease nowhere.
-        (renews_here || self.members.store_of(peer.address).await.is_some()).then_some(renews_here)
+        (renews_here || self.identify(peer.address).await == Some(*peer)).then_some(renews_here)
     }
 }
 
-/// Compares the stores of the peers that a starting node can reach. Returns the task that reports those that it reaches
-/// later, for example when a network partition ends.
+/// Compares the stores of the seeds before this node writes anything. A refusal then leaves a backup unused, and
+/// repeated starts announce no incarnations that the cluster's own store has not given out.
+///
+/// # Errors
+///
+/// A seed uses another store.
+pub async fn require_store_of_seeds(
+    members: &Arc<ClusterMembers>,
+    store: &Arc<dyn ObjectStore>,
+    cluster: Nonce,
+) -> Result<(), ClassifiedError> {
+    StoreComparison::new(members, store, cluster).require_same().await
+}
+
+/// Compares the stores of the peers that a node can reach when it has joined. Returns the task that reports those that
+/// it reaches later, for example when a network partition ends.
 ///
 /// # Errors
 ///
@@ -156,13 +190,10 @@ impl StoreComparison {
 pub async fn require_same_store(
     members: &Arc<ClusterMembers>,
     store: &Arc<dyn ObjectStore>,
+    cluster: Nonce,
 ) -> Result<TaskHandle, ClassifiedError> {
-    let mut comparison =
-        StoreComparison { members: Arc::clone(members), store: Arc::clone(store), confirmed: BTreeSet::new() };
-    if let Some(other) = comparison.find_other().await {
-        return Err(ClassifiedError::refused(format!("{other}; {ADVICE}")));
-    }
-
+    let mut comparison = StoreComparison::new(members, store, cluster);
+    comparison.require_same().await?;
     Ok(tasks::spawn(TaskKind::ClusterJoin, comparison, report_other_stores))
 }
 

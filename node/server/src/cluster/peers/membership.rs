@@ -7,7 +7,7 @@
 //! An *incarnation* is one run of a node's process, and later ones compare as greater. Liveness is ordered `Alive` <
 //! `Suspect` < `Down`. A member's *intent* tells whether it stays in the cluster, pauses or leaves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::OnceLock;
 
@@ -78,6 +78,8 @@ struct MembershipState {
     heartbeats: BTreeMap<NodeId, Heartbeat>,
     /// The owner of each range according to the heartbeats, with its epoch, which rises with each new owner.
     claims: AnnouncedClaims,
+    /// The peers that run on another copy of the store.
+    foreign: BTreeSet<Incarnation>,
 }
 
 /// A member known from both gossip and a heartbeat.
@@ -221,6 +223,9 @@ impl Membership {
     pub(super) fn record_heartbeat(&self, heartbeat: Heartbeat) -> HeartbeatChange {
         self.unresponsive_nodes().record_reply(&heartbeat.from.node);
         let mut state = self.write();
+        if state.foreign.contains(&heartbeat.from) {
+            return HeartbeatChange::None;
+        }
         let change = match state.heartbeats.get(&heartbeat.from.node) {
             Some(known) if known.from > heartbeat.from => return HeartbeatChange::None,
             Some(known) => heartbeat.change_since(known),
@@ -234,6 +239,22 @@ impl Membership {
         state.heartbeats.insert(heartbeat.from.node, heartbeat);
         self.heard.notify_waiters();
         change
+    }
+
+    /// Sets the peers that run on another copy of the store, and forgets what they have announced. Their epochs come
+    /// from that copy, and would hide the true owners of ranges for good.
+    pub(super) fn set_foreign(&self, mut foreign: BTreeSet<Incarnation>) {
+        let mut state = self.write();
+        foreign.retain(|peer| Some(peer.node) != state.own_node());
+        if !foreign.is_subset(&state.foreign) {
+            state.heartbeats.retain(|_, heartbeat| !foreign.contains(&heartbeat.from));
+            let mut claims = AnnouncedClaims::default();
+            for heartbeat in state.heartbeats.values() {
+                claims.update(heartbeat.from, heartbeat.owned.iter().copied());
+            }
+            state.claims = claims;
+        }
+        state.foreign = foreign;
     }
 
     /// The liveness of the other members, according to gossip.

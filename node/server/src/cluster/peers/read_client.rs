@@ -82,7 +82,11 @@ impl PeerReadClient {
     }
 
     fn open<T: StoredRecord>(&self, reply: Response<Sealed>) -> anyhow::Result<T> {
-        let opened = self.keyring.open(self.cluster()?, &reply.into_inner().body);
+        self.open_from(self.cluster()?, reply)
+    }
+
+    fn open_from<T: StoredRecord>(&self, cluster: Nonce, reply: Response<Sealed>) -> anyhow::Result<T> {
+        let opened = self.keyring.open(cluster, &reply.into_inner().body);
         let plaintext = opened.context("the message is not encrypted with a key of this cluster; check gossip.keys")?;
         Ok(codec::decode(&plaintext)?)
     }
@@ -112,26 +116,29 @@ impl PeerReadClient {
     }
 }
 
-/// Requests to the node at an address, which need not be a member that gossip has found. They fail if it belongs to
-/// another cluster.
+/// Requests to the node at an address, which work without gossip and before this node has joined. They fail if that
+/// node belongs to another cluster.
 pub(crate) struct DirectCalls {
     pub(super) client: Arc<PeerReadClient>,
+    pub(super) cluster: Nonce,
     pub(super) address: SocketAddr,
 }
 
 impl DirectCalls {
     pub(crate) async fn incarnation(self) -> anyhow::Result<Incarnation> {
-        let Self { client, address } = self;
-        let reply = client.connect(address)?.level(client.seal(&[])?).await?;
-        Ok(client.open::<SupportedLevel>(reply)?.incarnation)
+        let Self { client, cluster, address } = self;
+        let request = Sealed { body: client.keyring.seal(cluster, &[]) };
+        let reply = client.connect(address)?.level(request).await?;
+        Ok(client.open_from::<SupportedLevel>(cluster, reply)?.incarnation)
     }
 
     /// The lease of `holder` in the peer's object store. `None` if the peer's release lacks this call.
     pub(crate) async fn lease(self, holder: Incarnation) -> anyhow::Result<Option<LeaseBytes>> {
-        let Self { client, address } = self;
-        match client.connect(address)?.lease(client.seal(&codec::encode(&LeaseQuery(holder))?)?).await {
+        let Self { client, cluster, address } = self;
+        let request = Sealed { body: client.keyring.seal(cluster, &codec::encode(&LeaseQuery(holder))?) };
+        match client.connect(address)?.lease(request).await {
             Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-            reply => client.open(reply?).map(Some),
+            reply => client.open_from(cluster, reply?).map(Some),
         }
     }
 }

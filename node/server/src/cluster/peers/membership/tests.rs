@@ -61,3 +61,22 @@ fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
     membership.record_heartbeat(holds(1, &[0]));
     assert_eq!(membership.holders(range), [NodeId(1), NodeId(2)]);
 }
+
+#[test]
+fn claims_from_another_copy_of_the_store_are_forgotten() {
+    let membership = Membership::default();
+    let owner = || membership.claims().owner(RangeId::split_evenly(4)[0]);
+    membership.record_heartbeat(heartbeat(1, &[0, 1, 2, 3], 1, 70));
+    membership.record_heartbeat(heartbeat(2, &[0, 1, 2, 3], 5, 50));
+    assert_eq!(owner(), Some(incarnation(2)));
+
+    membership.set_foreign([incarnation(2)].into());
+    assert_eq!(owner(), Some(incarnation(1)));
+    membership.record_heartbeat(heartbeat(2, &[0], 6, 50));
+    assert_eq!(owner(), Some(incarnation(1)));
+
+    // The node returns on the right store, where it gets the same incarnation.
+    membership.set_foreign([].into());
+    membership.record_heartbeat(heartbeat(2, &[0], 2, 70));
+    assert_eq!(owner(), Some(incarnation(2)));
+}

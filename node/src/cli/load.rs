@@ -11,6 +11,7 @@ use featuregrid_lab::load::run::{LoadSettings, LoadTest};
 use featuregrid_lab::load::session::ENTITIES;
 use featuregrid_lab::load::workload::SimulatedWorkload;
 use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::client;
@@ -77,18 +78,18 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     let dial = client::dial()?;
     let plan = Arc::clone(&definitions::fetch(&dial, &arguments.addresses).await?.latest().plan);
 
-    if plan.view(workload.display().view).is_none() {
+    let Some(view) = plan.view(workload.display().view) else {
         bail!(
             "the cluster has no feature view `{}`; start it with the definitions of `featuregrid demo`",
             workload.display().view
         );
-    }
-    if let Some(first) = plan.sources.first().filter(|source| source.is_derived()) {
-        bail!(
-            "the events go to the first source, but `{}` is derived; start a cluster with its parent first",
-            first.name
-        );
-    }
+    };
+    // The events go to the source of that view, or else to the first one that has a topic of its own.
+    let has_topic = |source: &SourceId| !plan.sources.has_segments(*source);
+    let followed = plan.sources.followed().map(|(source, _)| source);
+    let Some(source) = std::iter::once(view.source).chain(followed).find(has_topic) else {
+        bail!("the cluster has no source of events; start it with the definitions of `featuregrid demo`");
+    };
     if arguments.verify
         && let Some(derived) = plan.sources.iter().find(|source| source.is_derived())
     {
@@ -104,6 +105,7 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
         // The generated amounts never drift.
         drift_from: Timestamp::MAX,
         workload,
+        source,
         addresses: arguments.addresses,
         events: arguments.events,
         reads: arguments.reads,

@@ -10,6 +10,7 @@ use anyhow::Context;
 use featuregrid_base::say;
 use featuregrid_base::terminal::thousands;
 use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::serve::{ConsoleChannel, ConsoleServer};
 use featuregrid_server::tls::NodeDialer;
@@ -44,6 +45,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
 
     let duration = settings.lasts.unwrap_or(DEFAULT_DURATION);
     let load = LoadSettings {
+        source: SourceId(0),
         workload: settings.workload,
         addresses,
         events: EVENTS_PER_SECOND,

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_base::log::EventLog;
 use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::log::{EventLog, NewRecord};
 use featuregrid_base::{clock, say};
 use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::GetFeaturesRequest;
 use featuregrid_server::tls::NodeDialer;
@@ -35,6 +36,8 @@ pub struct LoadSettings {
     /// From this time on, the amounts of payments are tripled.
     pub drift_from: Timestamp,
     pub workload: SimulatedWorkload,
+    /// The source that gets the records.
+    pub source: SourceId,
     /// `HOST:PORT` of some nodes.
     pub addresses: Vec<String>,
     /// Records per second.
@@ -182,12 +185,13 @@ impl LoadTest {
     }
 
     async fn start_producer(&self) -> anyhow::Result<WorkloadProducer> {
-        let LoadSettings { workload, events, seed, duration, drift_from, .. } = self.settings;
+        let LoadSettings { workload, source, events, seed, duration, drift_from, .. } = self.settings;
         let log = Arc::clone(&self.log);
         let partitions = OutagePolicy::Fail.spawn_request(move || log.partitions()).await?.len() as u32;
         let total = (events as f64 * duration.as_secs_f64()).ceil() as u64;
         let generator = GeneratorSettings::real_time(seed, total.max(1), partitions, clock::wall(), events);
-        let records = drifting(workload.records(generator), drift_from).map(new_record);
+        let records = drifting(workload.records(generator), drift_from);
+        let records = records.map(move |record| NewRecord { source, ..new_record(record) });
 
         let log = Arc::clone(&self.log);
         let clients = Arc::clone(&self.clients);

@@ -202,7 +202,8 @@ def test_node_on_a_copy_with_the_same_url_is_refused(servers, kafka, tool):
         featuregrid("store", "copy", backup, store)
     else:
         # The replica also gets the open lease of the running node.
-        replica.write({key: original.read(key) for key in original.keys()})
+        keys = original.keys()
+        replica.write({key: original.read(key) for key in keys})
     gossip = ["--name", "stray", "--gossip", free_address(), "--seeds", production.seeds[0]]
     stray = servers.node(*shop.flags(store), *gossip, env=production.keys)
     until("it exits", lambda: stray.process.poll() is not None)

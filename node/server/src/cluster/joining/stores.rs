@@ -49,7 +49,8 @@ struct StoreComparison {
 
 impl StoreComparison {
     fn new(members: &Arc<ClusterMembers>, store: &Arc<dyn ObjectStore>, cluster: Nonce) -> Self {
-        let (members, store) = (Arc::clone(members), Arc::clone(store));
+        let members = Arc::clone(members);
+        let store = Arc::clone(store);
         Self { members, store, cluster, confirmed: BTreeSet::new(), foreign: BTreeSet::new() }
     }
 

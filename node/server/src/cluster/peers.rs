@@ -22,7 +22,6 @@ mod message;
 mod seeds;
 mod server;
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -51,12 +50,14 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::links::PeerLinks;
 pub use self::membership::ClusterMember;
 use self::membership::Membership;
+pub(crate) use self::membership::PeerStores;
 pub(crate) use self::message::LeaseBytes;
 use self::message::{Heartbeat, PeerMessage};
 pub use self::message::{SinkQuery, SupportedLevel};
 use self::read_client::PeerReadClient;
 pub(crate) use self::read_client::{DirectCalls, PeerCalls};
 pub use self::seeds::JoinedSeed;
+pub(crate) use self::seeds::PROBE_TIMEOUT;
 use self::seeds::SeedProbe;
 pub use self::server::PeerRequests;
 use self::server::{AttachedNode, PeerServer, SealedCalls};
@@ -266,9 +267,9 @@ impl ClusterMembers {
         DirectCalls { client: Arc::clone(&self.read_client), cluster, address }
     }
 
-    /// See [`Membership::set_foreign`].
-    pub(crate) fn set_foreign(&self, foreign: BTreeSet<Incarnation>) {
-        self.membership.set_foreign(foreign);
+    /// See [`Membership::set_stores`].
+    pub(crate) fn set_stores(&self, stores: PeerStores) {
+        self.membership.set_stores(stores);
     }
 
     /// How many nodes are to hold each range.

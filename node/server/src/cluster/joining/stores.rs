@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
@@ -16,10 +15,9 @@ use featuregrid_protocol::ids::{Incarnation, Nonce};
 use futures_util::future::join_all;
 
 use super::{LISTING_INTERVAL, display_name, leases};
-use crate::cluster::peers::{ClusterMembers, LeaseBytes};
+use crate::cluster::peers::{ClusterMembers, LeaseBytes, PROBE_TIMEOUT, PeerStores};
 
 const ADVICE: &str = "give all nodes the same store.url and S3 endpoint; to change them, stop all nodes first";
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A comparison is repeated if the holder has renewed its lease meanwhile.
 const COMPARISONS_MAX: usize = 5;
 
@@ -70,7 +68,12 @@ impl StoreComparison {
         self.foreign.retain(|known| peers.contains(known));
         peers.retain(|peer| !self.confirmed.contains(peer));
 
-        let verdicts = join_all(peers.iter().map(|peer| self.is_own_store(peer))).await;
+        // A node that has no lease yet compares its previous one, so only a difference is conclusive then.
+        let own_lease = match self.members.incarnation() {
+            None if !peers.is_empty() => leases::newest_of(&*self.store, self.members.node()).await,
+            current => current,
+        };
+        let verdicts = join_all(peers.iter().map(|peer| self.is_own_store(peer, own_lease))).await;
         for (peer, is_own_store) in peers.into_iter().zip(verdicts) {
             match is_own_store {
                 Some(true) => {
@@ -81,7 +84,11 @@ impl StoreComparison {
                 None => {}
             }
         }
-        self.members.set_foreign(self.foreign.iter().map(|peer| peer.incarnation).collect());
+        if self.members.incarnation().is_some() {
+            let same = self.confirmed.iter().map(|peer| peer.incarnation).collect();
+            let foreign = self.foreign.iter().map(|peer| peer.incarnation).collect();
+            self.members.set_stores(PeerStores { same, foreign });
+        }
         Some(self.describe(self.foreign.first()?).await)
     }
 
@@ -106,7 +113,7 @@ impl StoreComparison {
     /// `None` if no node of this cluster answers at the address.
     async fn identify(&self, address: SocketAddr) -> Option<RunningPeer> {
         let call = self.members.calls_at(self.cluster, address).incarnation();
-        let incarnation = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()?;
+        let incarnation = tokio::time::timeout(PROBE_TIMEOUT, call).await.ok()?.ok()?;
         Some(RunningPeer { address, incarnation })
     }
 
@@ -125,15 +132,9 @@ impl StoreComparison {
     /// other was written after the copy was made. Locations would not tell: copies on two servers can have the same
     /// one, and a folder can be mounted in several places.
     ///
-    /// A node that has no lease yet compares its previous one, so only a difference is conclusive then.
-    ///
     /// `None` if that cannot be told at present.
-    async fn is_own_store(&self, peer: &RunningPeer) -> Option<bool> {
-        let own = match self.members.incarnation() {
-            Some(current) => Some(current),
-            None => leases::newest_of(&*self.store, self.members.node()).await,
-        };
-        for holder in own.into_iter().chain([peer.incarnation]) {
+    async fn is_own_store(&self, peer: &RunningPeer, own_lease: Option<Incarnation>) -> Option<bool> {
+        for holder in own_lease.into_iter().chain([peer.incarnation]) {
             match self.compare_lease(peer, holder).await? {
                 LeaseComparison::Equal => {}
                 LeaseComparison::Different => return Some(false),
@@ -147,7 +148,7 @@ impl StoreComparison {
         for _ in 0..COMPARISONS_MAX {
             let before = LeaseBytes::read(&*self.store, holder).await.ok()?;
             let call = self.members.calls_at(self.cluster, peer.address).lease(holder);
-            let Some(of_peer) = tokio::time::timeout(REPLY_TIMEOUT, call).await.ok()?.ok()? else {
+            let Some(of_peer) = tokio::time::timeout(PROBE_TIMEOUT, call).await.ok()?.ok()? else {
                 return Some(LeaseComparison::Unsupported);
             };
             if of_peer == before {
@@ -168,8 +169,9 @@ impl StoreComparison {
     }
 }
 
-/// Compares the stores of the seeds before this node writes anything. A refusal then leaves a backup unused, and
-/// repeated starts announce no incarnations that the cluster's own store has not given out.
+/// Compares the stores of the seeds before this node takes a lease. A refusal then leaves a backup unused, and repeated
+/// starts announce no incarnations that the cluster's own store has not given out. The only write is the probe in the
+/// lease of a seed that runs an earlier release.
 ///
 /// # Errors
 ///

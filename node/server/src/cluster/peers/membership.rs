@@ -67,6 +67,14 @@ impl ClusterMember {
     }
 }
 
+/// The running peers whose object store has been compared with that of this node.
+#[derive(Debug, Default)]
+pub(crate) struct PeerStores {
+    pub(crate) same: BTreeSet<Incarnation>,
+    /// The peers that run on another copy of the store.
+    pub(crate) foreign: BTreeSet<Incarnation>,
+}
+
 #[derive(Debug, Default)]
 struct MembershipState {
     /// This node's identity and the nonce of its cluster, after it has joined.
@@ -78,8 +86,9 @@ struct MembershipState {
     heartbeats: BTreeMap<NodeId, Heartbeat>,
     /// The owner of each range according to the heartbeats, with its epoch, which rises with each new owner.
     claims: AnnouncedClaims,
-    /// The peers that run on another copy of the store.
-    foreign: BTreeSet<Incarnation>,
+    stores: PeerStores,
+    /// The peers that have contributed to `claims`, although their store is not known yet.
+    unverified: BTreeSet<Incarnation>,
 }
 
 /// A member known from both gossip and a heartbeat.
@@ -107,6 +116,11 @@ impl MembershipState {
     /// This node's id, after it has joined.
     fn own_node(&self) -> Option<NodeId> {
         self.me.as_ref().map(|(member_id, _)| member_id.incarnation.node)
+    }
+
+    fn is_up(&self, peer: Incarnation) -> bool {
+        let known = self.peers.get(&peer.node);
+        known.is_some_and(|(member_id, liveness)| member_id.incarnation == peer && *liveness < MemberLiveness::Down)
     }
 
     /// The latest heartbeat of a member, unless that came from another incarnation of its node.
@@ -223,7 +237,7 @@ impl Membership {
     pub(super) fn record_heartbeat(&self, heartbeat: Heartbeat) -> HeartbeatChange {
         self.unresponsive_nodes().record_reply(&heartbeat.from.node);
         let mut state = self.write();
-        if state.foreign.contains(&heartbeat.from) {
+        if state.stores.foreign.contains(&heartbeat.from) {
             return HeartbeatChange::None;
         }
         let change = match state.heartbeats.get(&heartbeat.from.node) {
@@ -235,26 +249,39 @@ impl Membership {
         // `Role` means that more than the offsets has changed, so the owned ranges may have.
         if change == HeartbeatChange::Role {
             state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
+            let is_verified =
+                state.stores.same.contains(&heartbeat.from) || Some(heartbeat.from.node) == state.own_node();
+            if !is_verified && !heartbeat.owned.is_empty() {
+                state.unverified.insert(heartbeat.from);
+            }
         }
         state.heartbeats.insert(heartbeat.from.node, heartbeat);
         self.heard.notify_waiters();
         change
     }
 
-    /// Sets the peers that run on another copy of the store, and forgets what they have announced. Their epochs come
-    /// from that copy, and would hide the true owners of ranges for good.
-    pub(super) fn set_foreign(&self, mut foreign: BTreeSet<Incarnation>) {
-        let mut state = self.write();
-        foreign.retain(|peer| Some(peer.node) != state.own_node());
-        if !foreign.is_subset(&state.foreign) {
-            state.heartbeats.retain(|_, heartbeat| !foreign.contains(&heartbeat.from));
-            let mut claims = AnnouncedClaims::default();
-            for heartbeat in state.heartbeats.values() {
-                claims.update(heartbeat.from, heartbeat.owned.iter().copied());
+    /// Forgets the claims of the peers that run on another copy of the store, and of those that have gone before that
+    /// could be told. Epochs from another copy would hide the true owners of ranges for good.
+    pub(super) fn set_stores(&self, mut stores: PeerStores) {
+        let state = &mut *self.write();
+        stores.foreign.retain(|peer| Some(peer.node) != state.own_node());
+        state.unverified.retain(|peer| !stores.same.contains(peer));
+        let of_foreign = state.heartbeats.extract_if(.., |_, heartbeat| stores.foreign.contains(&heartbeat.from));
+        state.unverified.extend(of_foreign.map(|(_, heartbeat)| heartbeat.from));
+
+        let is_void = |peer: &Incarnation| stores.foreign.contains(peer) || !state.is_up(*peer);
+        let void = BTreeSet::from_iter(state.unverified.iter().copied().filter(is_void));
+        if !void.is_empty() {
+            state.unverified.retain(|peer| !void.contains(peer));
+            state.claims = AnnouncedClaims::default();
+            for heartbeat in state.heartbeats.values_mut() {
+                if void.contains(&heartbeat.from) {
+                    heartbeat.owned.clear();
+                }
+                state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
             }
-            state.claims = claims;
         }
-        state.foreign = foreign;
+        state.stores = stores;
     }
 
     /// The liveness of the other members, according to gossip.

@@ -78,7 +78,11 @@ impl PeerReadClient {
     }
 
     fn seal(&self, request: &[u8]) -> anyhow::Result<Sealed> {
-        Ok(Sealed { body: self.keyring.seal(self.cluster()?, request) })
+        Ok(self.seal_for(self.cluster()?, request))
+    }
+
+    fn seal_for(&self, cluster: Nonce, request: &[u8]) -> Sealed {
+        Sealed { body: self.keyring.seal(cluster, request) }
     }
 
     fn open<T: StoredRecord>(&self, reply: Response<Sealed>) -> anyhow::Result<T> {
@@ -127,15 +131,14 @@ pub(crate) struct DirectCalls {
 impl DirectCalls {
     pub(crate) async fn incarnation(self) -> anyhow::Result<Incarnation> {
         let Self { client, cluster, address } = self;
-        let request = Sealed { body: client.keyring.seal(cluster, &[]) };
-        let reply = client.connect(address)?.level(request).await?;
+        let reply = client.connect(address)?.level(client.seal_for(cluster, &[])).await?;
         Ok(client.open_from::<SupportedLevel>(cluster, reply)?.incarnation)
     }
 
     /// The lease of `holder` in the peer's object store. `None` if the peer's release lacks this call.
     pub(crate) async fn lease(self, holder: Incarnation) -> anyhow::Result<Option<LeaseBytes>> {
         let Self { client, cluster, address } = self;
-        let request = Sealed { body: client.keyring.seal(cluster, &codec::encode(&LeaseQuery(holder))?) };
+        let request = client.seal_for(cluster, &codec::encode(&LeaseQuery(holder))?);
         match client.connect(address)?.lease(request).await {
             Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
             reply => client.open_from(cluster, reply?).map(Some),

@@ -16,7 +16,8 @@ use crate::tls::NodeDialer;
 
 /// The placeholder cluster id for encrypting messages before the real one is known.
 pub(super) const ANY_CLUSTER: Nonce = Nonce(0);
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request to an address may take, at which no node may run.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a failing DNS lookup is retried. The name of a headless service appears only with its first pod.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -43,7 +44,7 @@ impl SeedProbe<'_> {
 
     /// Returns `None` if the node is unreachable or has not joined a cluster.
     pub(super) async fn ask(&self, address: SocketAddr) -> Option<JoinedSeed> {
-        tokio::time::timeout(REPLY_TIMEOUT, self.request_store(address)).await.ok()?
+        tokio::time::timeout(PROBE_TIMEOUT, self.request_store(address)).await.ok()?
     }
 
     async fn request_store(&self, address: SocketAddr) -> Option<JoinedSeed> {
@@ -70,7 +71,7 @@ impl SeedProbe<'_> {
 
 /// Looks up each name once, and leaves out those that cannot be resolved now.
 pub(super) async fn current_addresses(seeds: &[String]) -> Vec<SocketAddr> {
-    let lookups = seeds.iter().map(|name| tokio::time::timeout(REPLY_TIMEOUT, tokio::net::lookup_host(name)));
+    let lookups = seeds.iter().map(|name| tokio::time::timeout(PROBE_TIMEOUT, tokio::net::lookup_host(name)));
     join_all(lookups).await.into_iter().filter_map(|lookup| lookup.ok()?.ok()).flatten().collect()
 }
 

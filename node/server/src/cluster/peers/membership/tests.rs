@@ -70,13 +70,30 @@ fn claims_from_another_copy_of_the_store_are_forgotten() {
     membership.record_heartbeat(heartbeat(2, &[0, 1, 2, 3], 5, 50));
     assert_eq!(owner(), Some(incarnation(2)));
 
-    membership.set_foreign([incarnation(2)].into());
+    membership.set_stores(PeerStores { same: [incarnation(1)].into(), foreign: [incarnation(2)].into() });
     assert_eq!(owner(), Some(incarnation(1)));
     membership.record_heartbeat(heartbeat(2, &[0], 6, 50));
     assert_eq!(owner(), Some(incarnation(1)));
 
     // The node returns on the right store, where it gets the same incarnation.
-    membership.set_foreign([].into());
+    membership.set_stores(PeerStores { same: [incarnation(1)].into(), foreign: [].into() });
     membership.record_heartbeat(heartbeat(2, &[0], 2, 70));
     assert_eq!(owner(), Some(incarnation(2)));
+}
+
+#[test]
+fn claims_of_a_peer_that_fails_before_its_store_is_compared_are_forgotten() {
+    let membership = Membership::default();
+    let owners = || Vec::from_iter(RangeId::split_evenly(4).into_iter().map(|range| membership.claims().owner(range)));
+    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), rejoins: 0 };
+    let compare_with = |liveness| {
+        membership.set_members(vec![(member_id(1), MemberLiveness::Down), (member_id(2), liveness)]);
+        membership.set_stores(PeerStores { same: [incarnation(1)].into(), foreign: [].into() });
+    };
+    membership.record_heartbeat(heartbeat(1, &[0, 1], 1, 70));
+    membership.record_heartbeat(heartbeat(2, &[1, 2], 5, 50));
+    compare_with(MemberLiveness::Suspect);
+    assert_eq!(owners(), [Some(1), Some(2), Some(2), None].map(|node| node.map(incarnation)));
+    compare_with(MemberLiveness::Down);
+    assert_eq!(owners(), [Some(1), Some(1), None, None].map(|node| node.map(incarnation)));
 }

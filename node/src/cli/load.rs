@@ -84,10 +84,10 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
             workload.display().view
         );
     };
-    // The events go to the source of that view, or else to the first one that has a topic of its own.
+    // The events go to the topic that feeds this view, or else to the first source that has a topic of its own.
     let has_topic = |source: &SourceId| !plan.sources.has_segments(*source);
     let followed = plan.sources.followed().map(|(source, _)| source);
-    let Some(source) = std::iter::once(view.source).chain(followed).find(has_topic) else {
+    let Some(source) = std::iter::once(plan.sources.root_source(view.source)).chain(followed).find(has_topic) else {
         bail!("the cluster has no source of events; start it with the definitions of `featuregrid demo`");
     };
     if arguments.verify

@@ -136,8 +136,15 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
             })
         }),
         "Admin/ResumeSources" => inspected(OPERATE, |message| {
-            let v1::ResumeSourcesRequest { sources, all, allow_gap, complete, dry_run, .. } = Message::decode(message)?;
-            let marks = [("all", all), ("allow gap", allow_gap), ("complete", complete), ("dry run", dry_run)];
+            let v1::ResumeSourcesRequest { sources, all, allow_gap, complete, trust_mirror, dry_run, .. } =
+                Message::decode(message)?;
+            let marks = [
+                ("all", all),
+                ("allow gap", allow_gap),
+                ("complete", complete),
+                ("trust mirror", trust_mirror),
+                ("dry run", dry_run),
+            ];
             Ok(CallDetails { audience: all.then_some(OPERATE_ALL), object: marked(&sources.join(","), &marks) })
         }),
         // A removed source has no owner any more, so no limited grant covers it.

@@ -56,6 +56,9 @@ enum SourcesCommand {
         /// State that the topic has exactly the events that were not read yet.
         #[arg(long)]
         complete: bool,
+        /// State that a mirror has, or will get, all records that the old topic has after the stop.
+        #[arg(long)]
+        trust_mirror: bool,
         /// Only show where the sources would continue.
         #[arg(long)]
         dry_run: bool,
@@ -119,7 +122,7 @@ pub(super) async fn run(SourcesArguments { command, address, output }: SourcesAr
             print_warnings(&reply.warnings);
             show(&reply.sources, output);
         }
-        Some(SourcesCommand::Resume { selection, at, allow_gap, complete, dry_run }) => {
+        Some(SourcesCommand::Resume { selection, at, allow_gap, complete, trust_mirror, dry_run }) => {
             let request = v1::ResumeSourcesRequest {
                 sources: selection.names,
                 all: selection.all,
@@ -131,6 +134,7 @@ pub(super) async fn run(SourcesArguments { command, address, output }: SourcesAr
                 },
                 allow_gap,
                 complete,
+                trust_mirror,
                 dry_run,
             };
             let reply = client.resume_sources(request).await.map_err(needing(FEATURE))?.into_inner();

@@ -138,7 +138,7 @@ def test_planned_migration_loses_and_repeats_nothing(migration):
             until("the mirror runs", migration.payments.records)
             assert "could not reach" not in node.command("sources", "stop", "--all").stderr
             migration.change_brokers()
-            assert resume(node, "--all") <= {"mirror", "successor"}
+            assert resume(node, "--all", "--trust-mirror") <= {"mirror", "successor"}
         migration.await_mirror()
         migration.mirror.kill()
         migration.old("kill")
@@ -185,6 +185,7 @@ def test_failover_is_flagged_although_the_mirror_has_all_that_the_nodes_have_rea
     node.command("sources", "stop", "--all")
     migration.change_brokers()
     assert "neither the nodes nor the mirror" in node.command("sources", "resume", "--all", check=False).stderr
-    assert node.json("sources", "resume", "payments", "--complete", "--dry-run")[0]["sources"][0]["gap_until"] is None
+    [trusted] = node.json("sources", "resume", "payments", "--trust-mirror", "--dry-run")
+    assert trusted["sources"][0]["gap_until"] is None
     assert resume(node, "--all", "--allow-gap") <= {"mirror", "successor"}
     assert all("partial_coverage" in it["flags"]["n"] for view in ("paid", "tiers") for it in migration.replies(view))

@@ -78,7 +78,7 @@ def test_source_moves_to_a_mirror(servers, kafka):
     copy(shop.clicks.records(), mirror)
     shop.clicks.delete()
     assert resume(node, "clicks", "--dry-run") == {"mirror"} and state_of(node, "clicks")["state"] == "stopped"
-    assert resume(node, "clicks") == {"mirror"} and resume(node, "clicks") == set()
+    assert resume(node, "clicks", "--trust-mirror") == {"mirror"} and resume(node, "clicks") == set()
 
     send(mirror)
     await_count(node, "again", 4)
@@ -151,6 +151,27 @@ def test_complete_is_refused_if_the_brokers_show_that_it_is_wrong(servers, kafka
     node.command("sources", "stop", "clicks")
     move(shop, node, shop.clicks)
     assert "has read `clicks` before" in refusal(node, "sources", "resume", "clicks", "--complete", "--at=earliest")
+
+
+@pytest.mark.parametrize("old_topic", ["has ended", "has more", "is deleted"])
+def test_mirror_is_trusted_only_if_the_old_topic_is_seen_to_end_at_the_stop(servers, kafka, old_topic):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    mirror = shifted_topic(kafka, "clicks_v2")
+    send(shop.clicks)
+    node.command("sources", "stop", "clicks")
+    copy(shop.clicks.records(), mirror)
+    move(shop, node, mirror)
+    if old_topic == "has ended":
+        assert resume(node, "clicks") == {"mirror"} and not is_partial(node, "clicked")
+        return
+
+    # The mirror never gets these.
+    send(shop.clicks)
+    if old_topic == "is deleted":
+        shop.clicks.delete()
+    assert "--trust-mirror" in refusal(node, "sources", "resume", "clicks")
+    assert resume(node, "clicks", "--allow-gap") == {"mirror"} and is_partial(node, "clicked")
 
 
 def test_move_erases_no_event_that_was_counted_after_an_erasure(servers, kafka):

@@ -116,7 +116,7 @@ pub(super) async fn resume(
 }
 
 fn resume_options(request: &v1::ResumeSourcesRequest) -> Result<ResumeOptions, ClassifiedError> {
-    let v1::ResumeSourcesRequest { sources, at_earliest, at, allow_gap, complete, dry_run, .. } = request;
+    let v1::ResumeSourcesRequest { sources, at_earliest, at, allow_gap, complete, trust_mirror, dry_run, .. } = request;
     if *allow_gap && *complete {
         return Err(ClassifiedError::invalid("`allow_gap` and `complete` contradict each other"));
     }
@@ -128,7 +128,13 @@ fn resume_options(request: &v1::ResumeSourcesRequest) -> Result<ResumeOptions, C
             return Err(ClassifiedError::invalid("offsets in `at` need exactly one source, and no `at_earliest`"));
         }
     };
-    Ok(ResumeOptions { start, allow_gap: *allow_gap, is_complete: *complete, is_dry_run: *dry_run })
+    Ok(ResumeOptions {
+        start,
+        allow_gap: *allow_gap,
+        is_complete: *complete,
+        trusts_mirror: *trust_mirror,
+        is_dry_run: *dry_run,
+    })
 }
 
 fn describe_resumed(plan: &Plan, resumed: &ResumedSource) -> v1::ResumedSource {

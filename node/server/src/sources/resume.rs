@@ -29,6 +29,8 @@ pub(crate) struct ResumeOptions {
     pub(crate) start: StartChoice,
     pub(crate) allow_gap: bool,
     pub(crate) is_complete: bool,
+    /// Whether the operator states that a mirror has, or will get, all records of the old topic.
+    pub(crate) trusts_mirror: bool,
     pub(crate) is_dry_run: bool,
 }
 
@@ -150,7 +152,7 @@ impl SourceCommands {
         let Some((resumed, (number, decision))) = known_loss else {
             let Some(resumed) = with_gaps.next() else { return Ok(()) };
             return Err(ClassifiedError::refused(format!(
-                "source `{}`: its old topic could not be read to its end, so its last records may have reached neither the nodes nor the mirror; with --allow-gap, its features have partial_coverage until their windows have passed this time; if the mirror has all records, add --complete instead",
+                "source `{}`: its old topic has unread records, or cannot be checked for them, and such records may have reached neither the nodes nor the mirror; if the mirror has them or will get them, add --trust-mirror; with --allow-gap instead, the features have partial_coverage until their windows have passed this time",
                 self.plan.sources[resumed.source].name
             )));
         };
@@ -183,6 +185,16 @@ impl ResumedSource {
             newest_lost: self.newest_lost,
         }
     }
+}
+
+/// What the brokers show of the topic that a source has read until its stop.
+enum OldTopic {
+    /// It has nothing after the stop.
+    Ended,
+    /// This partition has records or an open transaction from this offset of Kafka on.
+    Continued { number: u32, offset: Offset },
+    /// It is deleted, or on other brokers.
+    Unknown,
 }
 
 /// The search for the place at which one source continues.
@@ -227,25 +239,21 @@ impl SourceSearch {
             ClassifiedError::refused(format!("partition {number} of `{topic_name}`: {refusal}"))
         })?;
         let is_successor = decisions.values().all(|decision| decision.basis == ResumeBasis::Successor);
+        let old_topic = self.old_topic(cluster, is_cancelled)?;
         if is_successor && !partitions.values().all(ReadPartition::has_read_nothing) {
-            self.check_successor(cluster, id, is_cancelled)?;
+            self.check_successor(id, &old_topic)?;
         }
 
         let mut newest_lost = None;
         for (partition, read) in partitions {
-            newest_lost =
-                newest_lost.max(self.newest_lost(&topic, *partition, read, &decisions[&partition.number()])?);
+            let decision = &decisions[&partition.number()];
+            newest_lost = newest_lost.max(self.newest_lost(&topic, &old_topic, *partition, read, decision)?);
         }
         Ok(ResumedSource { source: *source, id, partitions: decisions, newest_lost })
     }
 
     /// Refuses `--complete` where the brokers show that it is wrong. `id` is that of the new topic.
-    fn check_successor(
-        &self,
-        cluster: &KafkaCluster,
-        id: Option<TopicId>,
-        is_cancelled: &AtomicBool,
-    ) -> Result<(), ClassifiedError> {
+    fn check_successor(&self, id: Option<TopicId>, old_topic: &OldTopic) -> Result<(), ClassifiedError> {
         let source = &self.plan.sources[self.source];
         let was_read = source.stream().former_topics.contains(&source.topic) || (id.is_some() && id == self.read_id);
         if was_read && !matches!(self.options.start, StartChoice::Offsets(_)) {
@@ -253,23 +261,31 @@ impl SourceSearch {
             return Err(ClassifiedError::refused(format!("it has read `{}` before; {advice}", source.topic)));
         }
 
-        // The old topic may be deleted, or on other brokers.
-        let old_name = source.bound_topic();
-        let old = TopicSearch::open(cluster, old_name, &self.plan, &self.services.schemas, is_cancelled);
-        let Some(old) = old.ok().filter(|_| old_name != source.topic) else { return Ok(()) };
-        if old.id()? != self.read_id {
-            return Ok(());
+        let OldTopic::Continued { number, offset } = old_topic else { return Ok(()) };
+        Err(ClassifiedError::refused(format!(
+            "partition {number} of the old topic `{}` has unread records or an open transaction from offset {offset} on; resume the source on that topic and stop it again, or use --allow-gap instead of --complete",
+            source.bound_topic()
+        )))
+    }
+
+    fn old_topic(&self, cluster: &KafkaCluster, is_cancelled: &AtomicBool) -> Result<OldTopic, ClassifiedError> {
+        let source = &self.plan.sources[self.source];
+        if source.bound_topic() == source.topic {
+            return Ok(OldTopic::Unknown);
         }
+        let old =
+            match TopicSearch::open(cluster, source.bound_topic(), &self.plan, &self.services.schemas, is_cancelled) {
+                Ok(old) if old.id()? == self.read_id => old,
+                _ => return Ok(OldTopic::Unknown),
+            };
+
         for (partition, read) in &self.partitions {
-            let number = partition.number();
-            let stopped_at = read.binding.kafka_offset(read.limit);
-            if old.uncommitted_end(*partition)? > stopped_at {
-                return Err(ClassifiedError::refused(format!(
-                    "partition {number} of the old topic `{old_name}` has unread records or an open transaction from offset {stopped_at} on; resume the source on that topic and stop it again, or use --allow-gap instead of --complete"
-                )));
+            let offset = read.binding.kafka_offset(read.limit);
+            if old.uncommitted_end(*partition)? > offset {
+                return Ok(OldTopic::Continued { number: partition.number(), offset });
             }
         }
-        Ok(())
+        Ok(OldTopic::Ended)
     }
 
     fn check_partitions(&self, in_topic: usize) -> Result<(), ClassifiedError> {
@@ -292,6 +308,7 @@ impl SourceSearch {
     fn newest_lost(
         &self,
         topic: &TopicSearch<'_>,
+        old_topic: &OldTopic,
         partition: PartitionId,
         read: &ReadPartition,
         decision: &PartitionDecision,
@@ -300,9 +317,11 @@ impl SourceSearch {
         // A source that is not stopped yet is one that cannot be read.
         let source = &self.plan.sources[self.source];
         let has_unknown_end = source.stream().has_unknown_end || source.stop_offsets().is_none();
+        let may_have_unread = has_unknown_end || !matches!(old_topic, OldTopic::Ended);
+        let is_vouched_for = self.options.is_complete || self.options.trusts_mirror;
         let newest_record = match decision.basis {
             // The last records of the old topic may have reached neither the nodes nor the mirror.
-            ResumeBasis::Mirror | ResumeBasis::Successor if has_unknown_end && !self.options.is_complete => now,
+            ResumeBasis::Mirror | ResumeBasis::Successor if may_have_unread && !is_vouched_for => now,
             ResumeBasis::SameLog | ResumeBasis::Mirror | ResumeBasis::Successor => return Ok(None),
             // Only records that another range has read are skipped.
             ResumeBasis::PartialMirror => Timestamp::MIN,

@@ -40,6 +40,7 @@ _ARGUMENTS = {
     "--from and --until": "`start` and `until`",
     "--from": "`start`",
     "--complete": "complete=True",
+    "--trust-mirror": "trust_mirror=True",
     "--scan all": 'scan="all"',
     "`--view`": "`views`",
     "`--as-of-column`": "`as_of_column`",

@@ -19,6 +19,7 @@ class ResumeOptions(TypedDict, total=False):
     at: Literal["earliest"] | Mapping[int, int] | None
     allow_gap: bool
     complete: bool
+    trust_mirror: bool
     dry_run: bool
 
 

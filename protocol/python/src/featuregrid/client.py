@@ -320,6 +320,7 @@ class Client(ClientBase):
             at: Where to continue a topic that lacks the last record: "earliest", or offsets by partition.
             allow_gap: Whether to continue although events are lost. Features then have `partial_coverage`.
             complete: Whether such a topic has exactly the events that were not read yet.
+            trust_mirror: Whether a mirror has, or will get, all records that the old topic has after the stop.
             dry_run: Whether only to find where the sources would continue.
         """
         return run_blocking(partial(self._backend.resume_sources, names, options), self._seconds(timeout))

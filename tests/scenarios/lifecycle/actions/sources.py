@@ -141,7 +141,8 @@ class MoveClicks(ViewAction):
         if self.to == "expired":
             self.resume_after_retention(world, sent)
             return
-        done = world.deployment.command("sources", "resume", CLICKS, *["--complete"] * (self.to == "successor"))
+        flags = {"successor": ["--complete"], "mirror": ["--trust-mirror"]}.get(self.to, [])
+        done = world.deployment.command("sources", "resume", CLICKS, *flags)
         # Band: a mirror cannot be recognized in a partition whose last record the old topic lacked.
         read = {partition_of(it) for it in clicks.in_topic if it in clicks.counted}
         if done.returncode == 1 and self.to == "mirror" and len(read) < PARTITIONS:

@@ -33,11 +33,13 @@ use tokio::sync::Semaphore;
 use self::local::LocalData;
 use self::status::SettledErasures;
 use crate::services::NodeServices;
+use crate::sinks::NodeSinks;
 use crate::tables::NodeTables;
 
 pub(crate) struct ErasureService {
     services: Arc<NodeServices>,
     tables: Arc<NodeTables>,
+    sinks: Arc<NodeSinks>,
     pub(crate) local: LocalData,
     /// The latest erasure that was seen complete; `None` before the first poll.
     complete: Mutex<Option<ControlIndex>>,
@@ -52,10 +54,16 @@ pub(crate) struct ErasureService {
 }
 
 impl ErasureService {
-    pub(crate) fn new(services: Arc<NodeServices>, tables: Arc<NodeTables>, local: LocalData) -> Arc<Self> {
+    pub(crate) fn new(
+        services: Arc<NodeServices>,
+        tables: Arc<NodeTables>,
+        sinks: Arc<NodeSinks>,
+        local: LocalData,
+    ) -> Arc<Self> {
         Arc::new(Self {
             services,
             tables,
+            sinks,
             local,
             complete: Mutex::default(),
             needs_rewrite: AtomicBool::default(),

@@ -1,5 +1,5 @@
 //! What an erasure covers besides the earlier records of its keys (`docs/internals/protocols.md`, section X, rules R8
-//! to R10). The reach follows from the entry, the definitions and the format level, and is never stored.
+//! to R11). The reach follows from the entry, the definitions and the format level, and is never stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,8 @@ pub struct ErasureReach {
     /// The sources that could not be read to their ends. Their records are also erased if they were logged before the
     /// erasure, and no step waits for their offsets.
     pub unread: BTreeSet<SourceId>,
+    /// Whether its entities are deleted from the Redis of sinks.
+    pub covers_redis: bool,
 }
 
 impl ErasureReach {

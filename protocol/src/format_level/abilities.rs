@@ -115,6 +115,8 @@ impl FormatLevel {
     pub const ERASED_BEFORE_IMAGES: Self = Self::FIVE;
     /// An erasure covers later copies of its events.
     pub const ERASED_COPIES: Self = Self::FIVE;
+    /// An erasure deletes its entities from the Redis of sinks, whose guards name the latest erasure.
+    pub const ERASED_IN_REDIS: Self = Self::FIVE;
     /// The key of a lookup applies only to the erasures at which that lookup existed.
     pub const SCOPED_LOOKUP_KEYS: Self = Self::FIVE;
     /// A sink takes event fields that are as long as a request value can be.

@@ -330,7 +330,7 @@ impl<'p> ErasureRules<'p> {
 
     /// The reach of an erasure of this `time` that is activated under this plan.
     pub(crate) fn reach(self, level: FormatLevel, at: &ActivationPoint, time: Timestamp) -> ErasureReach {
-        let mut reach = ErasureReach::default();
+        let mut reach = ErasureReach { covers_redis: level >= FormatLevel::ERASED_IN_REDIS, ..ErasureReach::default() };
         // No range reads an ended source, so nothing waits for its offsets.
         let ended = self.plan.sources.with_ids().filter(|(id, source)| source.has_ended() && !id.is_reserved());
         reach.unread = ended.map(|(id, _)| id).collect();

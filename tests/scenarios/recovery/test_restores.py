@@ -75,7 +75,10 @@ def test_sinks_continue_after_a_restore(servers, kafka):
     restored.restart(restored[1])
     shop.pay(4, others)
     assert shop.sent() == dict.fromkeys(others, 4) | {"u0": 2}
-    assert [read(restored[2], "paid", user=user) for user in ("u0", "u1")] == [0, 4]
+    served = {user: read(restored[2], "paid", user=user) for user in USERS}
+    assert served == dict.fromkeys(others, 4) | {"u0": 0}
+    assert {user: int(shop.redis("GET", f"{user}:n") or 0) for user in USERS} == served
+    assert shop.redis("KEYS", "u0:*") == ""
     assert not [it for node in restored for it in node.status()["obstacles"] if it["cause"] == "sink"]
 
 
@@ -172,7 +175,8 @@ def test_node_that_has_restarted_since_the_copy_is_refused(servers, kafka):
     production.complete()
 
 
-def test_node_that_is_reached_later_on_another_copy_owns_nothing(servers, kafka):
+@pytest.mark.parametrize("lifetime", ["until it is reported", "until it has announced its ranges"])
+def test_node_that_is_reached_later_on_another_copy_owns_nothing(servers, kafka, lifetime):
     shop = TwoTopics(servers, kafka)
     production = Cluster(servers, *shop.flags(), size=1)
     backup = copy(servers, f"file://{shop.folder}")
@@ -181,7 +185,13 @@ def test_node_that_is_reached_later_on_another_copy_owns_nothing(servers, kafka)
     stray = servers.node(*shop.flags(backup), *gossip, env=production.keys).ready()
     stray.command("snapshot", "wait", *WAIT)
     production[0].resume()
-    until("it is reported", lambda: "another copy of the store" in production[0].log())
+
+    def has_ended():
+        if "another copy of the store" in production[0].log():
+            return True
+        return "announced" in lifetime and any(it["owner"] == "stray" for it in production[0].json("ranges"))
+
+    until(lifetime, has_ended)
     stray.kill()
 
     production.taken_over()

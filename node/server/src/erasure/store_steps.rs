@@ -7,7 +7,8 @@
 //!
 //! - `rebased`: every range has a snapshot from after the erasure.
 //! - `collected`: the older snapshot parts are deleted.
-//! - `archived`: snapshots, the event history and the sinks need no more log records from before the erasure.
+//! - `archived`: snapshots, the event history and the sinks need no more log records from before the erasure, and
+//!   its entities have left Redis.
 //! - `rewritten`: the erased records are removed from the other stored objects.
 //!
 //! A rewrite is one *pass* over the objects. An interrupted pass resumes from its *checkpoint*, which is stored as a
@@ -32,7 +33,7 @@ use featuregrid_protocol::range::RangeId;
 use tokio::sync::watch;
 
 use super::objects::RewriteOutcome;
-use super::{objects, records};
+use super::{ErasureService, objects, records};
 use crate::services::NodeServices;
 
 /// Limits the problems in the progress record, because every node polls that record.
@@ -70,7 +71,8 @@ pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch:
 }
 
 /// Advances `archived` and `rewritten`.
-pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: watch::Receiver<ErasureState>) {
+pub(super) async fn rewrite_objects(erasures: &ErasureService, mut states: watch::Receiver<ErasureState>) {
+    let services = &erasures.services;
     let mut steps = ObjectSteps::default();
     while let Some(state) = next_as_coordinator(services, &mut states).await {
         steps.archived = steps.archived.max(state.store.archived);
@@ -91,7 +93,7 @@ pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: wa
             steps.failures.clear();
         }
 
-        steps.follow_archives(services).await;
+        steps.follow_archives(erasures).await;
         // Try the update on the polled copy first, to avoid a store request that would change nothing.
         let mut changed = state.store.clone();
         steps.write_to(&mut changed);
@@ -131,18 +133,35 @@ impl ObjectSteps {
     }
 
     /// Advances `archived` if nothing blocks the awaited erasure. Otherwise requests a flush of the event history.
-    async fn follow_archives(&mut self, services: &NodeServices) {
+    async fn follow_archives(&mut self, erasures: &ErasureService) {
+        let services = &erasures.services;
         self.obstacle = None;
         let Some(erasure) = self.next_to_archive(last_durable(services)) else { return };
         self.obstacle = objects::obstacle(services, &erasure).await;
 
         let now = clock::monotonic();
         if self.obstacle.is_none() {
-            self.archived = erasure.index;
+            self.obstacle = self.erase_in_redis(erasures, erasure.index).await;
+            if self.obstacle.is_none() {
+                self.archived = erasure.index;
+            }
         } else if self.flushes.allows(erasure.index, now) {
             services.history_flush.store(true, Ordering::Relaxed);
             self.flushes.note(erasure.index, /* began */ now, now);
         }
+    }
+
+    /// Returns the obstacle, if the entities may still be in Redis.
+    async fn erase_in_redis(&self, erasures: &ErasureService, index: ControlIndex) -> Option<String> {
+        if !erasures.sinks.erases_in_redis() {
+            return None;
+        }
+        // A node that does not know the erasure yet could write its entities again.
+        if !erasures.is_passed(index).await {
+            return Some("waiting for all live nodes to pass the erasure".to_owned());
+        }
+        let error = erasures.sinks.erase_in_redis(self.archived, index).await.err()?;
+        Some(format!("{error:#}; repair the connection, or remove the sink"))
     }
 
     /// Runs one pass for the erasure `index`. If the pass is incomplete, `note` schedules the next: within limits,

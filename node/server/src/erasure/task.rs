@@ -65,7 +65,7 @@ impl ErasureService {
                 () = self.poll_until_complete(&states) => {}
                 () = node_steps::run(services, &self.local, &mut own_progress, states.subscribe()) => {}
                 () = store_steps::follow_snapshots(services, states.subscribe()) => {}
-                () = store_steps::rewrite_objects(services, states.subscribe()) => {}
+                () = store_steps::rewrite_objects(&self, states.subscribe()) => {}
             }
             tracing::info!(index = %self.last_complete(), "all erasures are complete");
         }

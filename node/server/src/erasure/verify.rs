@@ -1,5 +1,5 @@
-//! Verifies an erasure by searching the object store, all live nodes and the control log for its keys. The search does
-//! not rely on the recorded progress.
+//! Verifies an erasure by searching the object store, all live nodes, Redis and the control log for its keys. The search
+//! does not rely on the recorded progress.
 //!
 //! Data is *found* if it belongs to one of the keys. A *mention* is the text of a key in other data, which an erasure
 //! does not remove.
@@ -23,14 +23,6 @@ use crate::services::LiveMember;
 
 /// The maximum length of each list in the reply, so that the reply fits into a message.
 const LISTED_MAX: usize = 2_000;
-/// The places that an erasure does not cover, which the reply lists as a reminder.
-const NOT_CHANGED: [&str; 5] = [
-    "Kafka topics, including those of sinks and dead letters",
-    "Redis, and other destinations of sinks",
-    "source files of tables and imports, and exported training sets",
-    "bucket versions, and copies of the object store",
-    "freed disk blocks",
-];
 
 impl ErasureService {
     /// Checks the keys, and searches for them (`docs/internals/protocols.md`, section X, rule R7).
@@ -45,9 +37,11 @@ impl ErasureService {
         let node_searches =
             join_all(self.services.live_members().into_iter().map(|member| self.search_node(member, &keys)));
         let store_search = objects::search(&self.services, &keys);
-        let (mut all, node_findings, absent) =
-            tokio::join!(store_search, node_searches, records::absent_members(&self.services));
+        let redis_search = self.sinks.search_redis(&keys);
+        let (mut all, node_findings, in_redis, absent) =
+            tokio::join!(store_search, node_searches, redis_search, records::absent_members(&self.services));
 
+        all.merge(in_redis);
         for findings in node_findings {
             all.merge(findings);
         }
@@ -69,10 +63,24 @@ impl ErasureService {
         v1::VerifyErasureResponse {
             found: places(all.found),
             mentions: places(all.mentions),
-            not_changed: NOT_CHANGED.map(String::from).into(),
+            not_changed: self.not_changed().map(String::from).into(),
             problems: all.problems,
             warnings,
         }
+    }
+
+    /// The places that an erasure does not cover, which the reply lists as a reminder.
+    fn not_changed(&self) -> [&'static str; 5] {
+        [
+            "Kafka topics, including those of sinks and dead letters",
+            match self.sinks.erases_in_redis() {
+                true => "the destinations of sinks, except for the Redis that a sink writes now",
+                false => "Redis, and other destinations of sinks",
+            },
+            "source files of tables and imports, and exported training sets",
+            "bucket versions, and copies of the object store",
+            "freed disk blocks",
+        ]
     }
 
     /// Searches one node. There is no deadline, because a data folder may be large. If the node dies, keepalives close

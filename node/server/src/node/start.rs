@@ -216,26 +216,26 @@ impl Node {
             dead_letters: Arc::clone(&dead_letters),
             dead_letter_file: Arc::clone(&dead_letter_file),
         };
-        let erasures = ErasureService::new(Arc::clone(&services), Arc::clone(&tables), local_data);
+        let sinks = NodeSinks::new(SinkContext {
+            services: Arc::clone(&services),
+            settings: settings.sinks.clone(),
+            cluster: started.cluster,
+            gate: context.sinks,
+            health: Arc::clone(&health),
+            registry: settings.schema_registry.clone(),
+            table_waits: TableWaits::new(Arc::clone(&tables)),
+            loading: Mutex::default(),
+        });
+        let erasures = ErasureService::new(Arc::clone(&services), Arc::clone(&tables), Arc::clone(&sinks), local_data);
         let derived = Arc::new(DerivedSources {
             services: Arc::clone(&services),
             backfills: Arc::clone(&backfills),
             tables: Arc::clone(&tables),
             erasures: Arc::clone(&erasures),
-            registry: settings.schema_registry.clone(),
+            registry: settings.schema_registry,
             buffer_bytes: settings.sinks.buffer_bytes,
             repair_pause: settings.repair_pause,
             repairs_per_day: settings.repairs_per_day,
-        });
-        let sinks = NodeSinks::new(SinkContext {
-            services: Arc::clone(&services),
-            settings: settings.sinks,
-            cluster: started.cluster,
-            gate: context.sinks,
-            health: Arc::clone(&health),
-            registry: settings.schema_registry,
-            table_waits: TableWaits::new(Arc::clone(&tables)),
-            loading: Mutex::default(),
         });
 
         let peer_service: Arc<dyn PeerRequests> = Arc::new(PeerService {

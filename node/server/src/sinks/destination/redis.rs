@@ -6,8 +6,12 @@
 //!
 //! A restore takes the epochs back. An owner that is refused, and still has its lease afterwards, knows that the guard
 //! is not that of a successor. It writes again, on the condition that the guard is unchanged (S R8).
+//!
+//! `erasure` deletes erased entities, which `stored_keys` recognizes by the names of their keys.
 
+mod erasure;
 mod feast_layout;
+mod stored_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{LazyLock, OnceLock};
@@ -18,7 +22,8 @@ use featuregrid_actors::sinks::encode::to_text;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::key::{self, KeyHash};
-use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan, SinkSlot};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan, SlotIndex};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::Value;
@@ -26,7 +31,10 @@ use futures_util::{StreamExt, stream};
 use redis::aio::MultiplexedConnection;
 use redis::cluster::ClusterClient;
 use redis::cluster_async::ClusterConnection;
-use redis::{AsyncConnectionConfig, Client, IntoConnectionInfo, Script, ScriptInvocation, TlsCertificates};
+use redis::{
+    AsyncConnectionConfig, Client, FromRedisValue, IntoConnectionInfo, RedisResult, Script, ScriptInvocation,
+    TlsCertificates,
+};
 use tokio::sync::Mutex;
 
 use crate::sinks::{SinkContext, unavailable};
@@ -42,6 +50,15 @@ static WRITE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redi
 enum Connection {
     Single(MultiplexedConnection),
     Cluster(ClusterConnection),
+}
+
+impl Connection {
+    async fn invoke<T: FromRedisValue>(&mut self, call: &ScriptInvocation<'_>) -> RedisResult<T> {
+        match self {
+            Self::Single(connection) => call.invoke_async(connection).await,
+            Self::Cluster(connection) => call.invoke_async(connection).await,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -61,10 +78,9 @@ impl RedisSink {
         batch: &SinkBatch,
     ) -> anyhow::Result<Vec<DeliveryOutcome>> {
         let mut current = self.connection.lock().await;
-        let timed_out = || format!("connection `{}` does not answer", to.connection);
         let connection = match current.take() {
             Some(connection) => connection,
-            None => tokio::time::timeout(TIMEOUT, connect(context, to)).await.with_context(timed_out)??,
+            None => connect(context, to).await?,
         };
 
         // The newest record of an entity replaces the others. That is its last one, unless dead letters are replayed.
@@ -78,7 +94,8 @@ impl RedisSink {
         let writes = stream::iter(indexes)
             .map(|at| self.deliver(connection.clone(), context, to, batch, at))
             .buffered(IN_FLIGHT);
-        let written: Vec<_> = tokio::time::timeout(2 * TIMEOUT, writes.collect()).await.with_context(timed_out)?;
+        let written: Vec<_> =
+            tokio::time::timeout(2 * TIMEOUT, writes.collect()).await.with_context(|| no_answer(to))?;
         // The connection was taken out above. Put it back for the next batch, unless it has failed.
         if !written.iter().any(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))) {
             *current = Some(connection);
@@ -167,7 +184,12 @@ async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
         client.get_multiplexed_async_connection_with_config(&config).await.map(Connection::Single)
     };
-    connect.await.map_err(|error| anyhow::anyhow!("connection `{name}`: {error}"))
+    let connected = tokio::time::timeout(TIMEOUT, connect).await.with_context(|| no_answer(to))?;
+    connected.map_err(|error| anyhow::anyhow!("connection `{name}`: {error}"))
+}
+
+fn no_answer(to: &RedisDestination) -> String {
+    format!("connection `{}` does not answer", to.connection)
 }
 
 /// Runs the script, which may replace the guard `replaced`. Returns the guard that has refused the write, if any.
@@ -179,13 +201,15 @@ async fn write(
     at: usize,
     replaced: &str,
 ) -> Result<Option<String>, SinkError> {
-    let call = script_call(context, to, &batch.sink, &batch.records[at], replaced)?;
+    let plan = context.services.plans.latest();
+    // The erasure may have come after the batch was made, and may have deleted the entity already.
+    if plan.erasure_rules().erases_sink_record(&batch.sink, &batch.records[at]) {
+        return Err(SinkError::Ignored);
+    }
+
+    let call = script_call(context, &plan, to, &batch.sink, &batch.records[at], replaced)?;
     context.check_rights(batch)?;
-    let written = match connection {
-        Connection::Single(connection) => call.invoke_async(connection).await,
-        Connection::Cluster(connection) => call.invoke_async(connection).await,
-    };
-    written.map_err(|error| {
+    connection.invoke(&call).await.map_err(|error| {
         let why = format!("connection `{}`: {error}", to.connection);
         // Before Redis 7, the code of a command that fails in a script is only in the text.
         if why.contains("WRONGTYPE") { SinkError::refused(why) } else { unavailable(why) }
@@ -196,82 +220,97 @@ async fn write(
 /// milliseconds and `replaced`; the rest depends on the layout.
 fn script_call(
     context: &SinkContext,
+    plan: &Plan,
     to: &RedisDestination,
     sink: &SinkPlan,
     record: &SinkRecord,
     replaced: &str,
 ) -> Result<ScriptInvocation<'static>, SinkError> {
-    let mut call = WRITE.prepare_invoke();
-    call.arg(format!("{:016x}:{}:{}", context.cluster.0, record.epoch.0, record.sequence))
-        .arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000))
-        .arg(replaced);
+    let mut version = format!("{:016x}:{}:{}", context.cluster.0, record.epoch.0, record.sequence);
+    if let Some(stamp) = erasure::stamp_of_record(plan, record) {
+        version = format!("{version}:{stamp}");
+    }
 
-    let guard = format!("_fg:{}", sink.name);
+    let mut call = WRITE.prepare_invoke();
+    call.arg(version).arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000)).arg(replaced);
     if to.layout == RedisLayout::Plain {
-        add_plain_arguments(&mut call, &guard, sink, record);
+        add_plain_arguments(&mut call, sink, record);
     } else {
-        add_feast_arguments(&mut call, &guard, context, to, sink, record)?;
+        add_feast_arguments(&mut call, &plan.project, to, sink, record)?;
     }
     Ok(call)
 }
 
-/// The features to write, each as the name of its view, its slot and its value.
+fn guard_name(sink: &SinkPlan) -> String {
+    format!("_fg:{}", sink.name)
+}
+
+/// The features to write, each as the name of its view and the index of its slot.
 ///
 /// A record is a list of values, and the sink's slot with the same index has the name and type of each. Only the first
 /// `sink.columns` values are sent.
-fn features<'a>(
-    sink: &'a SinkPlan,
-    record: &'a SinkRecord,
-) -> impl Iterator<Item = (&'a str, &'a SinkSlot, &'a Value)> {
-    let slot_indexes = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |at| (view, *at)));
-    let sent = slot_indexes.filter(move |(_, at)| *at < sink.columns);
-    sent.map(move |(view, at)| (&*view.name, &sink.slots[at], &record.values[at]))
+fn features(sink: &SinkPlan) -> impl Iterator<Item = (&str, SlotIndex)> {
+    let all = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |at| (&*view.name, *at)));
+    all.filter(|(_, at)| *at < sink.columns)
+}
+
+/// The values of the plain layout, each with the part of its key that follows the entity.
+fn plain_values(sink: &SinkPlan) -> impl Iterator<Item = (String, SlotIndex)> {
+    // The flag for approximate inputs has the sink's name in its key, because several sinks may write one entity.
+    let flag = sink.inexact_input.map(|at| (format!("{}:{}", sink.slots[at].name, sink.name), at));
+    features(sink).map(|(_, at)| (sink.slots[at].name.clone(), at)).chain(flag)
+}
+
+/// The values of Feast's layout, each with its field in the hash.
+fn feast_values(sink: &SinkPlan) -> impl Iterator<Item = ([u8; 4], SlotIndex)> {
+    // The flag for approximate inputs is written like a feature of the first view.
+    let flag = sink.inexact_input.map(|at| (&*sink.views[0].name, at));
+    features(sink).chain(flag).map(|(view, at)| (feast_layout::field(view, &sink.slots[at].name), at))
+}
+
+/// The fields in which Feast expects the time of each view's values.
+fn feast_time_fields(sink: &SinkPlan) -> impl Iterator<Item = String> {
+    sink.views.iter().map(|view| format!("_ts:{}", view.name))
+}
+
+fn key_names(sink: &SinkPlan) -> impl Iterator<Item = &str> {
+    sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str())
 }
 
 /// The plain layout has one key for the guard, and one for each feature. The script deletes a key whose argument is
 /// empty, and otherwise stores what follows the `=`.
-fn add_plain_arguments(call: &mut ScriptInvocation<'static>, guard: &str, sink: &SinkPlan, record: &SinkRecord) {
+fn add_plain_arguments(call: &mut ScriptInvocation<'static>, sink: &SinkPlan, record: &SinkRecord) {
     let entity = key::parts(&record.key).join(":");
-    call.key(format!("{entity}:{guard}"));
-    for (_, slot, value) in features(sink, record) {
-        let argument = if *value == Value::Null { String::new() } else { format!("={}", to_text(value)) };
-        call.key(format!("{entity}:{}", slot.name)).arg(argument);
-    }
-
-    // The flag for approximate inputs has the sink's name in its key, because several sinks may write one entity.
-    if let Some(at) = sink.inexact_input {
+    call.key(format!("{entity}:{}", guard_name(sink)));
+    for (name, at) in plain_values(sink) {
         let value = &record.values[at];
-        call.key(format!("{entity}:{}:{}", sink.slots[at].name, sink.name)).arg(format!("={value}"));
+        let argument = if *value == Value::Null { String::new() } else { format!("={}", to_text(value)) };
+        call.key(format!("{entity}:{name}")).arg(argument);
     }
 }
 
 /// Feast's layout has one hash per entity. The name of the guard's field is followed by pairs of field and value.
 fn add_feast_arguments(
     call: &mut ScriptInvocation<'static>,
-    guard: &str,
-    context: &SinkContext,
+    project: &str,
     to: &RedisDestination,
     sink: &SinkPlan,
     record: &SinkRecord,
 ) -> Result<(), SinkError> {
     let parts = key::parts(&record.key);
-    let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
     // Feast gives an entity without join keys a dummy key with an empty value.
     let keyless = parts.is_empty().then_some((key::FEAST_KEYLESS_COLUMN, ""));
     let entity = feast_layout::entity_key(
-        &names.zip(parts.iter().map(String::as_str)).chain(keyless).collect(),
+        &key_names(sink).zip(parts.iter().map(String::as_str)).chain(keyless).collect(),
         &to.entity_types,
     )?;
-    call.key([&entity, context.services.router.plan().project.as_bytes()].concat()).arg(guard);
-    for view in &sink.views {
-        call.arg(format!("_ts:{}", view.name)).arg(feast_layout::timestamp(record.at.0));
+    call.key([&entity, project.as_bytes()].concat()).arg(guard_name(sink));
+    for field in feast_time_fields(sink) {
+        call.arg(field).arg(feast_layout::timestamp(record.at.0));
     }
-
-    // The flag for approximate inputs is written like a feature of the first view.
-    let flag = sink.inexact_input.map(|at| (&*sink.views[0].name, &sink.slots[at], &record.values[at]));
-    for (view_name, slot, value) in features(sink, record).chain(flag) {
-        feast_layout::check_items(slot, value)?;
-        call.arg(&feast_layout::field(view_name, &slot.name)[..]).arg(feast_layout::value(slot.of, value));
+    for (field, at) in feast_values(sink) {
+        feast_layout::check_items(&sink.slots[at], &record.values[at])?;
+        call.arg(&field[..]).arg(feast_layout::value(sink.slots[at].of, &record.values[at]));
     }
     Ok(())
 }

@@ -47,6 +47,27 @@ pub(super) fn entity_key(
     Ok(out)
 }
 
+/// The names and values of the join keys in a result of [`entity_key`]. `None` for any other bytes.
+pub(super) fn parse_entity_key(bytes: &[u8]) -> Option<Vec<(String, String)>> {
+    let (count, mut rest) = bytes.split_first_chunk()?;
+    let mut texts = Vec::new();
+    while !rest.is_empty() {
+        let (kind, after_kind) = rest.split_first_chunk()?;
+        let (length, after_length) = after_kind.split_first_chunk()?;
+        let (item, after_item) = after_length.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        texts.push(match u32::from_le_bytes(*kind) {
+            STRING => String::from_utf8(item.to_vec()).ok()?,
+            INT32 => i32::from_le_bytes(item.try_into().ok()?).to_string(),
+            INT64 => i64::from_le_bytes(item.try_into().ok()?).to_string(),
+            _ => return None,
+        });
+        rest = after_item;
+    }
+
+    let (names, values) = texts.split_at_checked(u32::from_le_bytes(*count) as usize)?;
+    (names.len() == values.len()).then(|| names.iter().cloned().zip(values.iter().cloned()).collect())
+}
+
 /// The hash field of a feature: the Murmur3 hash of `view:feature`.
 pub(super) fn field(view: &str, feature: &str) -> [u8; 4] {
     // Reading from a slice cannot fail.

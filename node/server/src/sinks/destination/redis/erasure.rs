@@ -1,0 +1,252 @@
+//! Deletes erased entities from the Redis of sinks, and searches for them (`docs/internals/protocols.md`, X R11).
+//!
+//! The cluster keeps only the digests of erased keys, so it scans Redis and checks each entity. An event after the
+//! erasure starts a new entity, which must stay. So each guard ends with the *stamp* of the latest erasure that its
+//! record has passed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeBounds};
+use std::sync::LazyLock;
+
+use anyhow::Context;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_erasure::ErasureFindings;
+use featuregrid_protocol::erasure::{Erasure, ErasureKey};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkDestination, SinkPlan};
+use featuregrid_protocol::sinks::SinkRecord;
+use futures_util::future::try_join_all;
+use redis::cluster_routing::{Route, RoutingInfo, SingleNodeRoutingInfo, SlotAddr};
+use redis::{RedisResult, Script};
+
+use super::stored_keys::StoredEntity;
+use super::{Connection, connect, feast_time_fields, feast_values, guard_name, key_names, plain_values};
+use crate::sinks::NodeSinks;
+
+/// How many keys Redis examines for one page of a scan.
+const PAGE_KEYS: usize = 1000;
+static ERASE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("erase.lua")));
+
+/// Rises with each erasure. The index alone would not, because a restore takes it back.
+fn stamp(erasure: &Erasure) -> u64 {
+    erasure.request.time.0.unsigned_abs() + erasure.index.0
+}
+
+/// `None` if the guard of this record needs no stamp. Earlier releases cannot read a guard that has one.
+pub(super) fn stamp_of_record(plan: &Plan, record: &SinkRecord) -> Option<u64> {
+    let passed = plan.erasures.all().iter().rfind(|erasure| erasure.index <= record.index)?;
+    passed.reach.covers_redis.then(|| stamp(passed))
+}
+
+impl NodeSinks {
+    /// Whether this node writes to Redis, and erasures reach it.
+    pub(crate) fn erases_in_redis(&self) -> bool {
+        let services = &self.context.services;
+        let is_delivering = self.context.settings.is_enabled && !services.restores.is_drill();
+        let has_redis = services.plans.latest().sinks.iter().any(|sink| sink.is_cache());
+        is_delivering && has_redis && services.plans.format_level() >= FormatLevel::ERASED_IN_REDIS
+    }
+
+    /// Deletes the entities of the erasures after `done`, up to `last`. All sinks must have passed these.
+    pub(crate) async fn erase_in_redis(&self, done: ControlIndex, last: ControlIndex) -> anyhow::Result<()> {
+        let history = self.context.services.plans.history();
+        let erasures = &history.latest().plan.erasures;
+        let among = (Bound::Excluded(done), Bound::Included(last));
+        let due = erasures.all().iter().filter(|erasure| among.contains(&erasure.index) && erasure.reach.covers_redis);
+        let join_keys = BTreeSet::from_iter(due.flat_map(|erasure| &erasure.request.join_keys).map(String::as_str));
+        let stamp_of = |(name, value): &(String, String)| {
+            erasures
+                .find(name, value.as_bytes(), &among)
+                .filter(|erasure| erasure.reach.covers_redis)
+                .map(|it| stamp(it))
+        };
+
+        for group in self.redis_groups(&history, &join_keys) {
+            let erasing = async {
+                let mut scan = GroupScan::open(self, &group).await?;
+                while let Some(entities) = scan.next_page().await? {
+                    let mut may_be_of_others = false;
+                    for entity in entities {
+                        let Some(stamp) = entity.join_keys.iter().filter_map(stamp_of).max() else { continue };
+                        scan.run_script(&entity, Some(stamp)).await?;
+                        may_be_of_others |= entity.is_ambiguous;
+                    }
+                    if may_be_of_others {
+                        try_join_all(group.sinks.iter().map(|sink| self.store_resend(sink))).await?;
+                    }
+                }
+                anyhow::Ok(())
+            };
+            erasing.await.with_context(|| format!("cannot delete the keys from {}", group.place()))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn search_redis(&self, keys: &[ErasureKey]) -> ErasureFindings {
+        let history = self.context.services.plans.history();
+        let wanted = BTreeSet::from_iter(keys.iter().map(|key| (key.join_key.clone(), key.value.clone())));
+        let join_keys = BTreeSet::from_iter(keys.iter().map(|key| key.join_key.as_str()));
+
+        let mut findings = ErasureFindings::default();
+        for group in self.redis_groups(&history, &join_keys) {
+            // A scan can return a key twice, and the plain layout has a guard for each sink.
+            let mut seen = BTreeSet::new();
+            let searching = async {
+                let mut scan = GroupScan::open(self, &group).await?;
+                while let Some(entities) = scan.next_page().await? {
+                    for entity in entities.iter().filter(|it| it.join_keys.iter().any(|key| wanted.contains(key))) {
+                        let is_new = scan.run_script(entity, None).await? && seen.insert(entity.name.clone());
+                        match entity.is_ambiguous {
+                            true => findings.add_mentions(group.place(), is_new.into()),
+                            false => findings.add_found(group.place(), is_new.into()),
+                        }
+                    }
+                }
+                anyhow::Ok(())
+            };
+            if let Err(error) = searching.await {
+                findings.problems.push(format!("{} was not searched: {error:#}", group.place()));
+            }
+        }
+        findings
+    }
+
+    /// The Redis sinks whose entities have one of these join keys.
+    fn redis_groups<'p>(&self, history: &'p ActivationHistory, join_keys: &BTreeSet<&str>) -> Vec<SinkGroup<'p>> {
+        let plan = &history.latest().plan;
+        let mut groups = BTreeMap::new();
+        for sink in plan.sinks.iter().filter(|_| self.erases_in_redis()) {
+            let SinkDestination::Redis(to) = &sink.destination else { continue };
+            let key_names = Vec::from_iter(key_names(sink));
+            if key_names.iter().any(|name| join_keys.contains(name)) {
+                let place = (&to.connection, to.layout == RedisLayout::Plain, key_names.clone());
+                groups.entry(place).or_insert(SinkGroup { history, to, key_names, sinks: Vec::new() }).sinks.push(sink);
+            }
+        }
+        groups.into_values().collect()
+    }
+}
+
+/// Sinks that write the same entities to the same place, and so may share keys or fields.
+struct SinkGroup<'p> {
+    history: &'p ActivationHistory,
+    to: &'p RedisDestination,
+    key_names: Vec<&'p str>,
+    sinks: Vec<&'p SinkPlan>,
+}
+
+impl SinkGroup<'_> {
+    fn place(&self) -> String {
+        let names = Vec::from_iter(self.sinks.iter().map(|sink| format!("`{}`", sink.name)));
+        format!("the Redis of sink {}", names.join(", "))
+    }
+
+    /// The fields of the hash that a sink writes, or the ends of its plain keys. The first is that of the guard.
+    fn names_of(&self, sink: &SinkPlan) -> Vec<Vec<u8>> {
+        let mut names = vec![guard_name(sink).into_bytes()];
+        match self.to.layout {
+            RedisLayout::Plain => names.extend(plain_values(sink).map(|(name, _)| name.into_bytes())),
+            RedisLayout::Feast => {
+                names.extend(feast_time_fields(sink).map(String::into_bytes));
+                names.extend(feast_values(sink).map(|(field, _)| field.to_vec()));
+            }
+        }
+        names
+    }
+
+    /// The names that only earlier definitions of these sinks had.
+    fn former_names(&self) -> BTreeSet<Vec<u8>> {
+        let plans = self.history.plans().iter();
+        let versions = plans.flat_map(|plan| self.sinks.iter().filter_map(|sink| plan.sink(&sink.name)));
+        let all = BTreeSet::from_iter(versions.flat_map(|sink| self.names_of(sink)));
+        &all - &self.sinks.iter().flat_map(|sink| self.names_of(sink)).collect()
+    }
+
+    fn entity_of(&self, key: &[u8]) -> Option<StoredEntity> {
+        match self.to.layout {
+            RedisLayout::Plain => {
+                self.sinks.iter().find_map(|sink| StoredEntity::of_guard(key, &guard_name(sink), &self.key_names))
+            }
+            RedisLayout::Feast => StoredEntity::of_hash(key, &self.history.latest().plan.project, &self.key_names),
+        }
+    }
+}
+
+/// A scan of the entities of one group.
+struct GroupScan<'g> {
+    group: &'g SinkGroup<'g>,
+    former_names: BTreeSet<Vec<u8>>,
+    connection: Connection,
+    /// A hash slot of each server that is left to scan. The last one is being scanned.
+    servers: Vec<u16>,
+    cursor: u64,
+}
+
+impl<'g> GroupScan<'g> {
+    async fn open(sinks: &NodeSinks, group: &'g SinkGroup<'g>) -> anyhow::Result<Self> {
+        let mut connection = connect(&sinks.context, group.to).await?;
+        let servers = match &mut connection {
+            Connection::Single(_) => vec![0],
+            Connection::Cluster(cluster) => {
+                first_slots(redis::cmd("CLUSTER").arg("SLOTS").query_async(cluster).await?)?
+            }
+        };
+        Ok(Self { group, former_names: group.former_names(), connection, servers, cursor: 0 })
+    }
+
+    async fn next_page(&mut self) -> RedisResult<Option<Vec<StoredEntity>>> {
+        let Some(&slot) = self.servers.last() else { return Ok(None) };
+        let mut scan = redis::cmd("SCAN");
+        scan.arg(self.cursor).arg("COUNT").arg(PAGE_KEYS);
+        if self.group.to.layout == RedisLayout::Plain {
+            scan.arg("MATCH").arg("*:_fg:*");
+        }
+
+        let (cursor, keys): (u64, Vec<Vec<u8>>) = match &mut self.connection {
+            Connection::Single(connection) => scan.query_async(connection).await?,
+            Connection::Cluster(cluster) => {
+                let server = SingleNodeRoutingInfo::SpecificNode(Route::new(slot, SlotAddr::Master));
+                redis::from_redis_value(
+                    cluster.route_command(scan, RoutingInfo::SingleNode(server)).await?.extract_error()?,
+                )?
+            }
+        };
+        self.cursor = cursor;
+        if cursor == 0 {
+            self.servers.pop();
+        }
+        Ok(Some(keys.iter().filter_map(|key| self.group.entity_of(key)).collect()))
+    }
+
+    /// Returns whether a sink has written the entity. With a stamp, also deletes what precedes that erasure.
+    async fn run_script(&mut self, entity: &StoredEntity, stamp: Option<u64>) -> RedisResult<bool> {
+        let of_sinks = Vec::from_iter(self.group.sinks.iter().map(|sink| self.group.names_of(sink)));
+        let mut call = ERASE.prepare_invoke();
+        call.arg(stamp.map(|stamp| stamp.to_string()).unwrap_or_default()).arg(of_sinks.len());
+        call.arg(Vec::from_iter(of_sinks.iter().map(Vec::len)));
+
+        let names = of_sinks.iter().flatten().chain(&self.former_names);
+        match self.group.to.layout {
+            RedisLayout::Plain => call.key(Vec::from_iter(names.map(|name| [&entity.name[..], b":", name].concat()))),
+            RedisLayout::Feast => call.key(&entity.name).arg(Vec::from_iter(names)),
+        };
+        self.connection.invoke(&call).await
+    }
+}
+
+/// One slot of each primary in the reply of `CLUSTER SLOTS`. A range is a list of its first slot, its last slot, its
+/// primary and its replicas.
+fn first_slots(ranges: Vec<Vec<redis::Value>>) -> anyhow::Result<Vec<u16>> {
+    let mut primaries = Vec::new();
+    let mut slots = Vec::new();
+    for range in &ranges {
+        let [first, _, primary, ..] = &range[..] else { anyhow::bail!("CLUSTER SLOTS names no server for a range") };
+        if !primaries.contains(&primary) {
+            primaries.push(primary);
+            slots.push(redis::from_redis_value_ref(first)?);
+        }
+    }
+    Ok(slots)
+}

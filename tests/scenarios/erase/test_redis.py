@@ -1,0 +1,134 @@
+"""An erasure deletes its entities from the Redis of sinks, and nothing else."""
+
+import json
+
+import pytest
+
+from kafka_topics import millis
+from one_view import sink, start_node
+from servers import WAIT, free_address, until
+from two_topics import HISTORY, erase
+
+COUNT = {"count": True, "window": "1d"}
+ALL_KEYS = """local found = {}
+for _, key in ipairs(redis.call('KEYS', '*')) do found[#found + 1] = string.gsub(key, '%c+', '/') end
+return found"""
+
+
+def shop(layout, **sinks):
+    """Each sink is given as the list of its features, or as its keys."""
+    fields = {"user": "user", "ip": "ip", "amount": {"path": "amount", "type": "int"}}
+    common = {"trigger": "event", "redis": {"connection": "cache", "layout": layout}}
+    document = {
+        "version": 2,
+        "project": "shop",
+        "entities": {"user": {"join_keys": ["user"]}, "visit": {"join_keys": ["user", "ip"]}},
+        "sources": {"s": {"kafka": {"topic": "s"}, "format": "json", "fields": fields, "event_timestamp": "at"}},
+        "feature_views": {
+            "users": {"entity": "user", "source": "s", "features": {"n": COUNT, "m": COUNT}},
+            "visits": {"entity": "visit", "source": "s", "features": {"visits": COUNT}},
+        },
+        "sinks": {name: common | (it if isinstance(it, dict) else {"features": it}) for name, it in sinks.items()},
+    }
+    return json.dumps(document)
+
+
+def start(servers, redis, text, connection=(), **options):
+    connections = {"cache": {"url": f"redis://{redis.address}", **dict(connection)}}
+    return start_node(servers, text, *HISTORY, connections=connections, **options).ready()
+
+
+def pay(node, *users, ip="a", amount=1):
+    for user in users:
+        node.command("push", "s", json.dumps({"user": user, "ip": ip, "amount": amount, "at": millis()}))
+
+
+def keys(*servers):
+    return sorted(key for redis in servers for key in redis("EVAL", ALL_KEYS, 0).splitlines())
+
+
+def verify(node, user):
+    [findings] = node.json("erase", "verify", f"user={user}", check=False)
+    return {name: [it for it in findings[name] if "Redis" in str(it)] for name in ("found", "mentions", "problems")}
+
+
+@pytest.mark.parametrize("layout", [pytest.param("plain", marks=pytest.mark.quick), "feast"])
+def test_entities_of_the_key_leave_redis(servers, redis, layout):
+    node = start(servers, redis, shop(layout, users=["users"], visits=["visits"]))
+    pay(node, "ann", "bob")
+    pay(node, "ann", ip="b")
+    until("both have sent", lambda: all(sink(node, name)["sent"] == 3 for name in ("users", "visits")))
+    node.command("apply", servers.write("fewer.yaml", shop(layout, users=["users:n"], visits=["visits"])), *WAIT)
+    redis("SET", "ann:own", "not from a sink")
+    others = [key for key in keys(redis) if "ann" not in key or key == "ann:own"]
+    assert sorted(it["count"] for it in verify(node, "ann")["found"]) == [1, 2]
+
+    erase(node, "ann")
+    assert keys(redis) == others and len(others) > 2
+    node.command("erase", "verify", "user=ann")
+
+
+def test_redis_cluster_is_scanned_on_every_server(servers):
+    flags = ["--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1"]
+    ports = [free_address().split(":")[1] for _ in range(2)]
+    first, second = shards = [
+        servers.redis(*flags, "--cluster-port", port, "--cluster-config-file", f"{port}.conf") for port in ports
+    ]
+    first("CLUSTER", "ADDSLOTSRANGE", 0, 4000, 12001, 16383)
+    second("CLUSTER", "ADDSLOTSRANGE", 4001, 12000)
+    first("CLUSTER", "MEET", "127.0.0.1", second.port, ports[1])
+    until("the cluster is complete", lambda: all("cluster_state:ok" in it("CLUSTER", "INFO") for it in shards))
+
+    node = start(servers, first, shop("feast", visits=["visits"]), {"cluster": True})
+    for ip in range(12):
+        pay(node, "ann", ip=str(ip))
+    pay(node, "bob")
+    until("it has sent", lambda: sink(node, "visits")["sent"] == 13)
+    assert all(int(it("DBSIZE")) > 1 for it in shards)
+    erase(node, "ann")
+    assert sum(int(it("DBSIZE")) for it in shards) == 1
+
+
+def test_erasure_waits_for_redis_and_keeps_what_came_after_it(servers, redis):
+    large = {"features": ["users"], "where": "event.amount > 5"}
+    node = start(servers, redis, shop("plain", every=["users:n"], large=large))
+    pay(node, "ann", "ann", amount=9)
+    until("both have sent", lambda: all(sink(node, name)["sent"] == 2 for name in ("every", "large")))
+
+    redis("ACL", "SETUSER", "default", "-scan")
+    node.command("erase", "user=ann", "--yes")
+    until("the problem is shown", lambda: "cannot delete" in node.command("erase", "status", check=False).stdout)
+    assert verify(node, "ann")["problems"]
+    pay(node, "ann")
+    until("the new entity is written", lambda: redis("GET", "ann:n") == "1")
+    node.kill()
+
+    redis("ACL", "SETUSER", "default", "+scan")
+    node.start().ready().command("erase", "status", *WAIT)
+    assert keys(redis) == ["ann:_fg:every", "ann:n"] and redis("GET", "ann:n") == "1"
+    erase(node, "ann")
+    assert keys(redis) == []
+
+
+def test_entity_with_an_ambiguous_plain_key_is_sent_again(servers, redis):
+    node = start(servers, redis, shop("plain", visits=["visits"]))
+    pay(node, "ann", "ann:2", ip="fe80::1")
+    until("it has sent", lambda: sink(node, "visits")["sent"] == 2)
+    erase(node, "ann")
+    until("only the other is left", lambda: keys(redis) == ["ann:2:fe80::1:_fg:visits", "ann:2:fe80::1:visits"])
+    assert verify(node, "ann")["mentions"] and node.command("erase", "verify", "user=ann")
+
+
+def test_redis_is_left_alone_below_level_5(servers, redis):
+    text = shop("plain", users=["users:n"]).replace('"version": 2, ', "")
+    node = start(servers, redis, text, level=4)
+    pay(node, "ann")
+    erase(node, "bob")
+    pay(node, "bob")
+    until("it has sent", lambda: sink(node, "users")["sent"] == 2)
+    assert redis("GET", "bob:_fg:users").count(":") == 2
+    assert "not changed: Redis" in node.command("erase", "verify", "user=eve").stdout
+
+    node.command("upgrade")
+    erase(node, "ann")
+    assert keys(redis) == ["bob:_fg:users", "bob:n"]

@@ -68,6 +68,28 @@ def test_entities_of_the_key_leave_redis(servers, redis, layout):
     node.command("erase", "verify", "user=ann")
 
 
+@pytest.mark.parametrize(("layout", "later"), [("plain", "feast"), ("feast", "plain"), ("feast", "feast")])
+def test_values_of_earlier_definitions_leave_redis(servers, redis, layout, later):
+    never = {"features": ["users"], "where": "event.amount > 5"}
+    node = start(servers, redis, shop(layout, users=["users"], never=never, visits=["visits"]))
+    pay(node, "ann")
+    until("both have sent", lambda: all(sink(node, name)["sent"] for name in ("users", "visits")))
+    node.command("apply", servers.write("later.yaml", shop(later, users=["users:n"], never=never)), *WAIT)
+    assert len(verify(node, "ann")["found"]) == 2
+    erase(node, "ann")
+    assert keys(redis) == []
+
+
+def test_text_key_that_is_written_as_an_integer_leaves_redis(servers, redis):
+    numbered = {"features": ["users"], "redis": {"connection": "cache", "entity_types": {"user": "int64"}}}
+    node = start(servers, redis, shop("feast", users=numbered))
+    pay(node, "007", "8")
+    until("it has sent", lambda: sink(node, "users")["sent"] == 2)
+    assert verify(node, "007")["mentions"]
+    erase(node, "007")
+    assert redis("DBSIZE") == "1" and verify(node, "8")["found"] and not verify(node, "007")["mentions"]
+
+
 def test_redis_cluster_is_scanned_on_every_server(servers):
     flags = ["--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1"]
     ports = [free_address().split(":")[1] for _ in range(2)]

@@ -161,7 +161,7 @@ impl ObjectSteps {
             return Some("waiting for all live nodes to pass the erasure".to_owned());
         }
         let error = erasures.sinks.erase_in_redis(self.archived, index).await.err()?;
-        Some(format!("{error:#}; repair the connection, or remove the sink"))
+        Some(format!("{error:#}; repair the connection, or remove its sinks"))
     }
 
     /// Runs one pass for the erasure `index`. If the pass is incomplete, `note` schedules the next: within limits,

@@ -74,7 +74,7 @@ impl ErasureService {
         [
             "Kafka topics, including those of sinks and dead letters",
             match self.sinks.erases_in_redis() {
-                true => "the destinations of sinks, except for the Redis that a sink writes now",
+                true => "the destinations of sinks, except for each Redis that a sink still writes to",
                 false => "Redis, and other destinations of sinks",
             },
             "source files of tables and imports, and exported training sets",

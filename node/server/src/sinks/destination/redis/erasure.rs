@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 use std::sync::LazyLock;
 
-use anyhow::Context;
+use anyhow::anyhow;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_erasure::ErasureFindings;
 use featuregrid_protocol::erasure::{Erasure, ErasureKey};
@@ -69,17 +69,21 @@ impl NodeSinks {
                 while let Some(entities) = scan.next_page().await? {
                     let mut may_be_of_others = false;
                     for entity in entities {
-                        let Some(stamp) = entity.join_keys.iter().filter_map(stamp_of).max() else { continue };
-                        scan.run_script(&entity, Some(stamp)).await?;
-                        may_be_of_others |= entity.is_ambiguous;
+                        let certain = entity.join_keys.iter().filter_map(stamp_of).max();
+                        let possible = entity.possible_keys.iter().filter_map(stamp_of).max();
+                        let Some(stamp) = certain.max(possible) else { continue };
+                        let has_deleted = scan.run_script(&entity, Some(stamp)).await?;
+                        may_be_of_others |= has_deleted && possible > certain;
                     }
                     if may_be_of_others {
-                        try_join_all(group.sinks.iter().map(|sink| self.store_resend(sink))).await?;
+                        let present = group.sinks.keys().filter_map(|name| history.latest().plan.sink(name));
+                        try_join_all(present.filter(|sink| sink.is_cache()).map(|sink| self.store_resend(sink)))
+                            .await?;
                     }
                 }
                 anyhow::Ok(())
             };
-            erasing.await.with_context(|| format!("cannot delete the keys from {}", group.place()))?;
+            erasing.await.map_err(|error| anyhow!("cannot delete the keys from {}: {error}", group.place()))?;
         }
         Ok(())
     }
@@ -96,55 +100,76 @@ impl NodeSinks {
             let searching = async {
                 let mut scan = GroupScan::open(self, &group).await?;
                 while let Some(entities) = scan.next_page().await? {
-                    for entity in entities.iter().filter(|it| it.join_keys.iter().any(|key| wanted.contains(key))) {
-                        let is_new = scan.run_script(entity, None).await? && seen.insert(entity.name.clone());
-                        match entity.is_ambiguous {
-                            true => findings.add_mentions(group.place(), is_new.into()),
-                            false => findings.add_found(group.place(), is_new.into()),
+                    for entity in entities {
+                        let is_certain = entity.join_keys.iter().any(|key| wanted.contains(key));
+                        if !is_certain && !entity.possible_keys.iter().any(|key| wanted.contains(key)) {
+                            continue;
+                        }
+                        let is_new = scan.run_script(&entity, None).await? && seen.insert(entity.name);
+                        match is_certain {
+                            true => findings.add_found(group.place(), is_new.into()),
+                            false => findings.add_mentions(group.place(), is_new.into()),
                         }
                     }
                 }
                 anyhow::Ok(())
             };
             if let Err(error) = searching.await {
-                findings.problems.push(format!("{} was not searched: {error:#}", group.place()));
+                findings.problems.push(format!("{} was not searched: {error}", group.place()));
             }
         }
         findings
     }
 
-    /// The Redis sinks whose entities have one of these join keys.
+    /// What sinks have written for entities with one of these join keys, to the connections that they still use. That
+    /// includes removed sinks, and the earlier layouts and features of the others.
     fn redis_groups<'p>(&self, history: &'p ActivationHistory, join_keys: &BTreeSet<&str>) -> Vec<SinkGroup<'p>> {
-        let plan = &history.latest().plan;
+        if !self.erases_in_redis() {
+            return Vec::new();
+        }
+        let latest = &history.latest().plan;
+        let in_use = BTreeSet::from_iter(redis_sinks(latest).map(|(_, to)| &to.connection));
+
         let mut groups = BTreeMap::new();
-        for sink in plan.sinks.iter().filter(|_| self.erases_in_redis()) {
-            let SinkDestination::Redis(to) = &sink.destination else { continue };
+        for (sink, to) in history.plans().iter().flat_map(|plan| redis_sinks(plan)) {
             let key_names = Vec::from_iter(key_names(sink));
-            if key_names.iter().any(|name| join_keys.contains(name)) {
+            if in_use.contains(&to.connection) && key_names.iter().any(|name| join_keys.contains(name)) {
                 let place = (&to.connection, to.layout == RedisLayout::Plain, key_names.clone());
-                groups.entry(place).or_insert(SinkGroup { history, to, key_names, sinks: Vec::new() }).sinks.push(sink);
+                groups.entry(place).or_insert_with(|| SinkGroup::new(&latest.project, to, key_names)).add(sink);
             }
         }
         groups.into_values().collect()
     }
 }
 
-/// Sinks that write the same entities to the same place, and so may share keys or fields.
-struct SinkGroup<'p> {
-    history: &'p ActivationHistory,
-    to: &'p RedisDestination,
-    key_names: Vec<&'p str>,
-    sinks: Vec<&'p SinkPlan>,
+fn redis_sinks(plan: &Plan) -> impl Iterator<Item = (&SinkPlan, &RedisDestination)> {
+    plan.sinks.iter().filter_map(|sink| match &sink.destination {
+        SinkDestination::Redis(to) => Some((&**sink, to)),
+        _ => None,
+    })
 }
 
-impl SinkGroup<'_> {
-    fn place(&self) -> String {
-        let names = Vec::from_iter(self.sinks.iter().map(|sink| format!("`{}`", sink.name)));
-        format!("the Redis of sink {}", names.join(", "))
+/// A field of the hash in Feast's layout, or the end of a key in the plain one.
+type ValueName = Vec<u8>;
+
+/// Sinks that have written the same entities to the same place, and so may share keys or fields.
+struct SinkGroup<'p> {
+    project: &'p str,
+    to: &'p RedisDestination,
+    key_names: Vec<&'p str>,
+    /// What the last definition of each sink writes, beginning with its guard.
+    sinks: BTreeMap<&'p str, Vec<ValueName>>,
+    /// What earlier definitions of these sinks wrote besides.
+    former_names: BTreeSet<ValueName>,
+}
+
+impl<'p> SinkGroup<'p> {
+    fn new(project: &'p str, to: &'p RedisDestination, key_names: Vec<&'p str>) -> Self {
+        Self { project, to, key_names, sinks: BTreeMap::new(), former_names: BTreeSet::new() }
     }
 
-    /// The fields of the hash that a sink writes, or the ends of its plain keys. The first is that of the guard.
-    fn names_of(&self, sink: &SinkPlan) -> Vec<Vec<u8>> {
+    /// Adds the next definition of a sink.
+    fn add(&mut self, sink: &'p SinkPlan) {
         let mut names = vec![guard_name(sink).into_bytes()];
         match self.to.layout {
             RedisLayout::Plain => names.extend(plain_values(sink).map(|(name, _)| name.into_bytes())),
@@ -153,23 +178,24 @@ impl SinkGroup<'_> {
                 names.extend(feast_values(sink).map(|(field, _)| field.to_vec()));
             }
         }
-        names
+        let earlier = self.sinks.remove(sink.name.as_str()).unwrap_or_default();
+        if earlier != names {
+            self.former_names.extend(earlier.into_iter().filter(|name| !names.contains(name)));
+        }
+        self.sinks.insert(&sink.name, names);
     }
 
-    /// The names that only earlier definitions of these sinks had.
-    fn former_names(&self) -> BTreeSet<Vec<u8>> {
-        let plans = self.history.plans().iter();
-        let versions = plans.flat_map(|plan| self.sinks.iter().filter_map(|sink| plan.sink(&sink.name)));
-        let all = BTreeSet::from_iter(versions.flat_map(|sink| self.names_of(sink)));
-        &all - &self.sinks.iter().flat_map(|sink| self.names_of(sink)).collect()
+    fn place(&self) -> String {
+        let names = Vec::from_iter(self.sinks.keys().map(|name| format!("`{name}`")));
+        format!("the Redis of sink {}", names.join(", "))
     }
 
     fn entity_of(&self, key: &[u8]) -> Option<StoredEntity> {
         match self.to.layout {
             RedisLayout::Plain => {
-                self.sinks.iter().find_map(|sink| StoredEntity::of_guard(key, &guard_name(sink), &self.key_names))
+                self.sinks.values().find_map(|names| StoredEntity::of_guard(key, &names[0], &self.key_names))
             }
-            RedisLayout::Feast => StoredEntity::of_hash(key, &self.history.latest().plan.project, &self.key_names),
+            RedisLayout::Feast => StoredEntity::of_hash(key, self.project, &self.key_names),
         }
     }
 }
@@ -177,7 +203,6 @@ impl SinkGroup<'_> {
 /// A scan of the entities of one group.
 struct GroupScan<'g> {
     group: &'g SinkGroup<'g>,
-    former_names: BTreeSet<Vec<u8>>,
     connection: Connection,
     /// A hash slot of each server that is left to scan. The last one is being scanned.
     servers: Vec<u16>,
@@ -193,7 +218,7 @@ impl<'g> GroupScan<'g> {
                 first_slots(redis::cmd("CLUSTER").arg("SLOTS").query_async(cluster).await?)?
             }
         };
-        Ok(Self { group, former_names: group.former_names(), connection, servers, cursor: 0 })
+        Ok(Self { group, connection, servers, cursor: 0 })
     }
 
     async fn next_page(&mut self) -> RedisResult<Option<Vec<StoredEntity>>> {
@@ -220,14 +245,15 @@ impl<'g> GroupScan<'g> {
         Ok(Some(keys.iter().filter_map(|key| self.group.entity_of(key)).collect()))
     }
 
-    /// Returns whether a sink has written the entity. With a stamp, also deletes what precedes that erasure.
+    /// Returns whether Redis has values of the entity. With a stamp, only those from before that erasure count, and they
+    /// are deleted.
     async fn run_script(&mut self, entity: &StoredEntity, stamp: Option<u64>) -> RedisResult<bool> {
-        let of_sinks = Vec::from_iter(self.group.sinks.iter().map(|sink| self.group.names_of(sink)));
+        let SinkGroup { sinks, former_names, .. } = self.group;
         let mut call = ERASE.prepare_invoke();
-        call.arg(stamp.map(|stamp| stamp.to_string()).unwrap_or_default()).arg(of_sinks.len());
-        call.arg(Vec::from_iter(of_sinks.iter().map(Vec::len)));
+        call.arg(stamp.map(|stamp| stamp.to_string()).unwrap_or_default()).arg(sinks.len());
+        call.arg(Vec::from_iter(sinks.values().map(Vec::len)));
 
-        let names = of_sinks.iter().flatten().chain(&self.former_names);
+        let names = sinks.values().flatten().chain(former_names);
         match self.group.to.layout {
             RedisLayout::Plain => call.key(Vec::from_iter(names.map(|name| [&entity.name[..], b":", name].concat()))),
             RedisLayout::Feast => call.key(&entity.name).arg(Vec::from_iter(names)),

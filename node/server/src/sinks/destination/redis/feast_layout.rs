@@ -47,25 +47,34 @@ pub(super) fn entity_key(
     Ok(out)
 }
 
+pub(super) enum KeyValue {
+    Text(String),
+    Int(i64),
+}
+
 /// The names and values of the join keys in a result of [`entity_key`]. `None` for any other bytes.
-pub(super) fn parse_entity_key(bytes: &[u8]) -> Option<Vec<(String, String)>> {
+pub(super) fn parse_entity_key(bytes: &[u8]) -> Option<Vec<(String, KeyValue)>> {
     let (count, mut rest) = bytes.split_first_chunk()?;
-    let mut texts = Vec::new();
-    while !rest.is_empty() {
+    let mut next_item = || {
         let (kind, after_kind) = rest.split_first_chunk()?;
         let (length, after_length) = after_kind.split_first_chunk()?;
         let (item, after_item) = after_length.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-        texts.push(match u32::from_le_bytes(*kind) {
-            STRING => String::from_utf8(item.to_vec()).ok()?,
-            INT32 => i32::from_le_bytes(item.try_into().ok()?).to_string(),
-            INT64 => i64::from_le_bytes(item.try_into().ok()?).to_string(),
-            _ => return None,
-        });
         rest = after_item;
-    }
+        match u32::from_le_bytes(*kind) {
+            STRING => String::from_utf8(item.to_vec()).ok().map(KeyValue::Text),
+            INT32 => Some(KeyValue::Int(i32::from_le_bytes(item.try_into().ok()?).into())),
+            INT64 => Some(KeyValue::Int(i64::from_le_bytes(item.try_into().ok()?))),
+            _ => None,
+        }
+    };
 
-    let (names, values) = texts.split_at_checked(u32::from_le_bytes(*count) as usize)?;
-    (names.len() == values.len()).then(|| names.iter().cloned().zip(values.iter().cloned()).collect())
+    let mut names = Vec::new();
+    for _ in 0..u32::from_le_bytes(*count) {
+        let KeyValue::Text(name) = next_item()? else { return None };
+        names.push(name);
+    }
+    let parts = names.into_iter().map(|name| Some((name, next_item()?))).collect::<Option<Vec<_>>>()?;
+    rest.is_empty().then_some(parts)
 }
 
 /// The hash field of a feature: the Murmur3 hash of `view:feature`.

@@ -9,6 +9,7 @@ from confluent_kafka import Producer
 from clusters import Cluster, balanced
 from kafka_topics import Topic, halted, millis
 from past_payments import iso
+from priced_payments import grow
 from servers import WAIT, featuregrid, until
 from two_topics import (
     HISTORY,
@@ -153,7 +154,7 @@ def test_complete_is_refused_if_the_brokers_show_that_it_is_wrong(servers, kafka
     assert "has read `clicks` before" in refusal(node, "sources", "resume", "clicks", "--complete", "--at=earliest")
 
 
-@pytest.mark.parametrize("old_topic", ["has ended", "has more", "is deleted"])
+@pytest.mark.parametrize("old_topic", ["has ended", "has more", "has another partition", "is deleted"])
 def test_mirror_is_trusted_only_if_the_old_topic_is_seen_to_end_at_the_stop(servers, kafka, old_topic):
     shop = TwoTopics(servers, kafka)
     node = shop.node(*HISTORY)
@@ -163,15 +164,36 @@ def test_mirror_is_trusted_only_if_the_old_topic_is_seen_to_end_at_the_stop(serv
     copy(shop.clicks.records(), mirror)
     move(shop, node, mirror)
     if old_topic == "has ended":
-        assert resume(node, "clicks") == {"mirror"} and not is_partial(node, "clicked")
+        assert "keep the mirror running" in node.command("sources", "resume", "clicks").stderr
+        assert not is_partial(node, "clicked")
         return
 
     # The mirror never gets these.
-    send(shop.clicks)
+    if old_topic == "has another partition":
+        grow(shop.clicks, 3)
+        shop.clicks.produce([{"value": json.dumps({"user": "u1", "ts": millis()}), "partition": 2}])
+    else:
+        send(shop.clicks)
     if old_topic == "is deleted":
         shop.clicks.delete()
+    else:
+        assert "has unread records" in refusal(node, "sources", "resume", "clicks", "--complete")
     assert "--trust-mirror" in refusal(node, "sources", "resume", "clicks")
     assert resume(node, "clicks", "--allow-gap") == {"mirror"} and is_partial(node, "clicked")
+
+
+def test_source_that_has_read_nothing_moves_to_a_mirror(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    mirror = shifted_topic(kafka, "clicks_v2")
+    node.command("sources", "stop", "clicks")
+    send(shop.clicks)
+    copy(shop.clicks.records(), mirror)
+    move(shop, node, mirror)
+    assert "has unread records" in refusal(node, "sources", "resume", "clicks", "--complete")
+    assert "--trust-mirror" in refusal(node, "sources", "resume", "clicks")
+    resume(node, "clicks", "--trust-mirror")
+    await_count(node, "clicked", 1)
 
 
 def test_move_erases_no_event_that_was_counted_after_an_erasure(servers, kafka):

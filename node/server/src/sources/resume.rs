@@ -92,6 +92,12 @@ impl SourceCommands {
                 Err(error) => return Err(error),
             }
         };
+        for resumed in continued.iter().filter(|resumed| resumed.is_in_mirror() && !options.trusts_mirror) {
+            let name = &self.plan.sources[resumed.source].name;
+            warnings.push(format!(
+                "`{name}` no longer reads its old topic; keep the mirror running until the producers have switched, or their records are lost"
+            ));
+        }
         if let Some(erasure) = self.plan.erasures.all().last()
             && clock::wall() < erasure.request.time + RECENT_ERASURE
         {
@@ -121,7 +127,8 @@ impl SourceCommands {
         let mut continued: Vec<ResumedSource> = Vec::new();
         for &source in others.iter().chain(&empty) {
             // A source without records gives no evidence, so its topic counts as a mirror if that of another one is.
-            let is_mirrored = empty.contains(&source) && continued.iter().any(ResumedSource::is_in_mirror);
+            let has_mirror = options.trusts_mirror || continued.iter().any(ResumedSource::is_in_mirror);
+            let is_mirrored = empty.contains(&source) && has_mirror;
             let search = SourceSearch {
                 services: Arc::clone(&self.services),
                 plan: Arc::clone(&self.plan),
@@ -162,8 +169,8 @@ impl SourceCommands {
             ResumeBasis::Expired => ("has deleted records that were not read", ""),
             ResumeBasis::PartialMirror => ("lacks records that a snapshot or the event history still needs", ""),
             _ => (
-                "lacks the last record that was read, or has it more than once",
-                "; if it is a mirror, wait until it has caught up; if it has exactly the events that were not read yet, add --complete",
+                "lacks the last record that was read, has it more than once, or no record was ever read",
+                "; if it is a mirror, wait until it has caught up, and add --trust-mirror; if it has exactly the events that were not read yet, add --complete",
             ),
         };
         Err(ClassifiedError::refused(format!(
@@ -241,7 +248,15 @@ impl SourceSearch {
         let is_successor = decisions.values().all(|decision| decision.basis == ResumeBasis::Successor);
         let old_topic = self.old_topic(cluster, is_cancelled)?;
         if is_successor && !partitions.values().all(ReadPartition::has_read_nothing) {
-            self.check_successor(id, &old_topic)?;
+            self.check_successor(id)?;
+        }
+        if options.is_complete
+            && let OldTopic::Continued { number, offset } = old_topic
+        {
+            return Err(ClassifiedError::refused(format!(
+                "partition {number} of the old topic `{}` has unread records or an open transaction from offset {offset} on; resume the source on that topic and stop it again, or replace --complete by --allow-gap, or by --trust-mirror if a mirror copies them",
+                plan.sources[*source].bound_topic()
+            )));
         }
 
         let mut newest_lost = None;
@@ -253,19 +268,14 @@ impl SourceSearch {
     }
 
     /// Refuses `--complete` where the brokers show that it is wrong. `id` is that of the new topic.
-    fn check_successor(&self, id: Option<TopicId>, old_topic: &OldTopic) -> Result<(), ClassifiedError> {
+    fn check_successor(&self, id: Option<TopicId>) -> Result<(), ClassifiedError> {
         let source = &self.plan.sources[self.source];
         let was_read = source.stream().former_topics.contains(&source.topic) || (id.is_some() && id == self.read_id);
         if was_read && !matches!(self.options.start, StartChoice::Offsets(_)) {
             let advice = "name the first new records with --at PARTITION=OFFSET, or use --allow-gap";
             return Err(ClassifiedError::refused(format!("it has read `{}` before; {advice}", source.topic)));
         }
-
-        let OldTopic::Continued { number, offset } = old_topic else { return Ok(()) };
-        Err(ClassifiedError::refused(format!(
-            "partition {number} of the old topic `{}` has unread records or an open transaction from offset {offset} on; resume the source on that topic and stop it again, or use --allow-gap instead of --complete",
-            source.bound_topic()
-        )))
+        Ok(())
     }
 
     fn old_topic(&self, cluster: &KafkaCluster, is_cancelled: &AtomicBool) -> Result<OldTopic, ClassifiedError> {
@@ -279,10 +289,12 @@ impl SourceSearch {
                 _ => return Ok(OldTopic::Unknown),
             };
 
-        for (partition, read) in &self.partitions {
-            let offset = read.binding.kafka_offset(read.limit);
-            if old.uncommitted_end(*partition)? > offset {
-                return Ok(OldTopic::Continued { number: partition.number(), offset });
+        // The topic may have got further partitions since the stop.
+        for number in 0..old.partition_count()? as u32 {
+            let Some(partition) = PartitionId::of(self.source, number) else { return Ok(OldTopic::Unknown) };
+            let offset = self.partitions.get(&partition).map_or(0, |read| read.binding.kafka_offset(read.limit));
+            if old.uncommitted_end(partition)? > offset {
+                return Ok(OldTopic::Continued { number, offset });
             }
         }
         Ok(OldTopic::Ended)

@@ -24,24 +24,33 @@ pub(super) fn expand(root: &mut YamlNode, errors: &mut ErrorCollector) {
 /// The added keys get the location `at`, so that an error about one of them points to the version.
 fn add_defaults(root: &mut YamlNode, at: TextLocation) {
     for (section, objects) in root.entries_mut().into_iter().flatten() {
-        for (_, object) in objects.entries_mut().into_iter().flatten() {
-            let mut defaults = defaults_of(&section.value, object);
-            defaults.retain(|(key, _)| object.member(key).is_none());
-            let entry = |(key, value): (&str, &str)| {
-                (LocatedText { at, value: key.to_owned() }, YamlNode::of_text(at, value.to_owned()))
-            };
+        for (name, object) in objects.entries_mut().into_iter().flatten() {
+            let text = |value: &str| YamlNode::of_text(at, value.to_owned());
+            let key = |key: &str| LocatedText { at, value: key.to_owned() };
+            let scalars = defaults_of(&section.value, object).into_iter();
+            let mut defaults = Vec::from_iter(scalars.map(|(name, value)| (key(name), text(value))));
+            if section.value == "sources" && !is_derived(object) {
+                let topic = YamlValue::Map(vec![(key("topic"), text(&name.value))]);
+                defaults.extend([(key("kafka"), YamlNode { at, value: topic }), (key("format"), text("json"))]);
+            }
+
+            defaults.retain(|(key, _)| object.member(&key.value).is_none());
             if let Some(entries) = object.entries_mut() {
-                entries.extend(defaults.into_iter().map(entry));
+                entries.extend(defaults);
             }
         }
     }
+}
+
+fn is_derived(source: &YamlNode) -> bool {
+    source.member("from").is_some() || source.member("with").is_some()
 }
 
 /// Stored definitions may have a version, so these must never change.
 fn defaults_of(section: &str, object: &YamlNode) -> Vec<(&'static str, &'static str)> {
     let has = |key| object.member(key).is_some();
     let mut defaults = match section {
-        "sources" if has("from") || has("with") => Vec::new(),
+        "sources" if is_derived(object) => Vec::new(),
         "sources" if has("row_key") => vec![("keep_before", "auto")],
         "sources" => vec![("reading", "2"), ("push_returns", "all")],
         "tables" if has("kafka") => vec![("keep_before", "auto")],

@@ -36,8 +36,8 @@ class EntityDict(TypedDict, total=False):
 
 
 class SourceDict(TypedDict, total=False):
-    kafka: Required[KafkaDict]
-    format: Required[Literal["json", "avro", "protobuf", "text"] | FormatDict]
+    kafka: KafkaDict
+    format: Literal["json", "avro", "protobuf", "text"] | FormatDict
     fields: Required[dict[str, str | list[str | SupportsIndex] | FieldDict]]
     reading: Literal[1, 2]
     row_key: list[str]

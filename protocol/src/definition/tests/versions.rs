@@ -26,6 +26,14 @@ fn version_two_equals_its_keys() {
 }
 
 #[test]
+fn topic_and_format_have_defaults_only_in_version_two() {
+    let full = |version| file(version, "f: { count: true, window: 1h }").replace("topic: t", "topic: s");
+    let short = |version| full(version).replace("    kafka: { topic: s }\n    format: json\n", "");
+    assert_eq!(plan(&short(2)), plan(&full(2)));
+    assert_eq!(mistakes(&short(1), None).len(), 2);
+}
+
+#[test]
 fn explicit_keys_win() {
     let text = file(2, "f: { count: true, window: 1h }")
         .replace("    format: json\n", "    format: json\n    reading: 1\n")

@@ -25,6 +25,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             found.extend(counted_snapshot(source, view));
         }
         found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
+        found.extend(view.features.iter().filter_map(|feature| fraction_as_percentile(view, feature)));
         add_untyped_numbers(source, view, &mut found);
     }
 
@@ -124,6 +125,16 @@ fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
             feature.operator.name()
         )
     })
+}
+
+/// Warns about `p: 0.95`, which is how pandas and Polars write the 95th percentile.
+fn fraction_as_percentile(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
+    let Operator::Percentile(level) = feature.operator else { return None };
+    let meant = level.as_fraction()?;
+    Some(format!(
+        "feature view `{}`: `{}` is almost the minimum, because `p: {level}` is a percentage; for the upper end, write `p: {meant}`",
+        view.name, feature.name
+    ))
 }
 
 /// Warns about a table whose key is in the payload. A tombstone has only a record key, so it cannot delete such a row.

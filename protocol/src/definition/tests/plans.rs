@@ -614,3 +614,12 @@ fn times_have_defaults() {
     assert_eq!((minutes(source.allowed_lateness), minutes(source.max_skew), minutes(source.slack)), (7, 0, 60));
     assert_eq!(source.event_id, Some(crate::plan::FieldPlan::plain("event_id", &["x", "id"], None)));
 }
+
+#[test]
+fn percentile_that_looks_like_a_fraction_gets_a_warning() {
+    let warn = |p| {
+        crate::definition::warnings(&plan(&with_features(&format!("f: {{ percentile: amount, p: {p}, window: 1h }}"))))
+    };
+    assert_eq!(["0.1", "0.5", "0.999", "1", "95"].map(|p| warn(p).len()), [0, 1, 1, 0, 0]);
+    assert!(warn("0.95")[0].ends_with("write `p: 95`"));
+}

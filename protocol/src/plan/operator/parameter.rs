@@ -27,6 +27,12 @@ impl PercentileLevel {
         parts(text).filter(|parts| (1..Self::ALL).contains(parts)).map(Self)
     }
 
+    /// The percentage that was probably meant, if this one looks like a fraction of 1, as in `p: 0.95`.
+    #[must_use]
+    pub(crate) fn as_fraction(self) -> Option<Self> {
+        (PARTS / 2..PARTS).contains(&self.0).then(|| Self(self.0 * 100))
+    }
+
     /// The 1-based nearest rank of the percentile among `n` sorted values.
     #[must_use]
     pub fn rank(self, n: u64) -> u64 {

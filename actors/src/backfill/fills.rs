@@ -182,9 +182,9 @@ fn warn_of_missing_past<'p>(
     )));
 }
 
-/// Warnings for the user about the lookups that `target` adds.
+/// Warnings for the user about the lookups that `target` adds. `has_history` tells whether `history.every` is set.
 #[must_use]
-pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
+pub fn warnings(served: &Plan, target: &Plan, has_history: bool) -> Vec<String> {
     let mut lines = Vec::new();
     for id in target.derivations().derived_sources() {
         let name = &target.sources[id].name;
@@ -207,9 +207,9 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
         {
             lines.push(format!("a miss delays all views of `{name}` by {wait}, already during the backfill"));
         }
-        if is_new {
+        if is_new && !has_history {
             lines.push(format!(
-                "`{name}`, its parent and all that it looks up have an event history in the object store, even if `history.every` is off"
+                "`{name}`, its parent and all that it looks up have an event history in the object store, although `history.every` is off"
             ));
         }
     }

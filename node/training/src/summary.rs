@@ -26,6 +26,10 @@ use crate::warnings;
 
 /// If spine rows lie further than this after the last event of a source, its files probably end too early.
 const QUIET_MAX: Span = Span::seconds(3600);
+/// A source with sparse events may be quiet for this many of its mean gaps.
+const QUIET_GAPS_MAX: i64 = 20;
+/// The mean gap of fewer records says too little about a source.
+const RECORDS_FOR_GAP_MIN: u64 = 100;
 
 /// The oldest and the newest time.
 pub type TimeRange = (Timestamp, Timestamp);
@@ -132,7 +136,8 @@ impl SummaryBuilder {
             if let Some(last) = last_event(plan, view, facts) {
                 let queries = spine.rows.iter().filter_map(|row| row.query(read));
                 let without_token = queries.filter(|(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(_)));
-                counts.after_events = without_token.filter(|(as_of, _)| *as_of > last + QUIET_MAX).count();
+                let quiet_until = last + usual_silence(plan, view, facts);
+                counts.after_events = without_token.filter(|(as_of, _)| *as_of > quiet_until).count();
             }
             of_round.insert(read, counts);
         }
@@ -296,6 +301,18 @@ fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestam
     let partitions = facts.partitions.iter().filter(|(id, _)| id.source() == source).map(|(_, span)| span.end.max);
     let newest_of_view = facts.views.get(view).and_then(|events| events.times).map(|(_, newest)| newest);
     partitions.chain(newest_of_view).max().filter(|last| *last > Timestamp::MIN)
+}
+
+/// How long the source of a view may have no event without its files looking cut off.
+fn usual_silence(plan: &Plan, view: usize, facts: &HistoryFacts) -> Span {
+    let partitions = facts.partitions.iter().filter(|(id, _)| id.source() == plan.views[view].source);
+    let records: u64 = partitions.filter_map(|(_, span)| Some(span.end.next - span.first?.0)).sum();
+    match facts.views.get(view).and_then(|events| events.times) {
+        Some((oldest, newest)) if records >= RECORDS_FOR_GAP_MIN => {
+            Span((newest - oldest).0 / records as i64 * QUIET_GAPS_MAX).max(QUIET_MAX)
+        }
+        _ => QUIET_MAX,
+    }
 }
 
 fn first_applied(view: &ViewPlan, mode: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {

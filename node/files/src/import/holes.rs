@@ -6,6 +6,10 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 /// A hole is more than this many times as long as the mean of the other gaps. Random arrivals leave no such gap.
 const MEAN_GAPS_MIN: i64 = 20;
+/// Events are sparse from this mean gap on. They often come in bursts, with many long pauses in between.
+const SPARSE_GAP_MIN: Span = Span::seconds(3600);
+/// Among sparse events, a pause is usual if this many others are at least a third as long.
+const USUAL_PAUSES_MIN: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct HoleFinder {
@@ -53,6 +57,11 @@ impl HoleFinder {
 
         let holes = self.long_gaps.iter().filter(is_hole);
         let [from, to] = holes.clone().max_by_key(|[from, to]| *to - *from)?;
+        let similar = holes.clone().filter(|[start, end]| (*end - *start).0 >= (*to - *from).0 / 3);
+        if total_length / self.gaps >= SPARSE_GAP_MIN.0 && similar.count() > USUAL_PAUSES_MIN {
+            return None;
+        }
+
         let others = match holes.count() - 1 {
             0 => String::new(),
             more => format!(", and in {more} shorter holes"),
@@ -81,6 +90,17 @@ mod tests {
             finder.warning().is_some()
         };
         assert_eq!([5 * 60, 18 * 60].map(is_cut), [true, false]);
+    }
+
+    #[test]
+    fn usual_pauses_between_sparse_bursts_are_no_holes() {
+        let bursts =
+            |weeks: Vec<i64>| warning(weeks.into_iter().flat_map(|week| (0..40).map(move |at| week * 168 + at / 10)));
+        assert_eq!(bursts((0..50).collect()), None);
+        assert!(bursts((0..25).chain(30..55).collect()).is_some());
+        // Dense events that lack every other day.
+        let days = (0..30).flat_map(|day| (0..2400).map(move |at| day * 48 + at / 100));
+        assert!(warning(days).is_some());
     }
 
     #[test]

@@ -396,7 +396,7 @@ impl<'a> BackfillDraft<'a> {
             if outdated.is_subset(&self.request.rebuild) {
                 self.request.fill.allow_gap =
                     self.change.allow_gap && !target.derivations().derived_sources().is_empty();
-                self.warnings.extend(fills::warnings(self.served, &target));
+                self.warnings.extend(fills::warnings(self.served, &target, self.services.has_history));
                 return Ok(target);
             }
             self.request.rebuild.extend(outdated);

@@ -47,6 +47,8 @@ use super::progress::ProgressLine;
 /// A script may import directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(20);
 const BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const UNTIL_IS_MISSING: &str =
+    "--until is missing: the files count before that time, and the topic from then on; --dry-run prints the safe times";
 
 /// `featuregrid import`
 #[derive(Debug, clap::Args)]
@@ -56,7 +58,8 @@ pub(super) struct ImportArguments {
     /// Event files (JSON, CSV or Parquet) or folders, local or as s3://BUCKET/PATH, in any order.
     #[arg(required = true)]
     files: Vec<String>,
-    /// Time before which the files count, and from which the topic does, for example 2026-12-26T00:00:00Z.
+    /// Time before which the files count, and from which the topic does, for example 2026-12-26T00:00:00Z
+    /// [default, if the topic has never had a record: just after the newest event of the files].
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     /// Add the time from the --until of the last import to this one, and keep the earlier imports.
@@ -105,10 +108,10 @@ pub(super) struct ImportArguments {
 }
 
 impl ImportArguments {
-    /// Only a dry run may lack `--until`. The cluster then checks the current time as a placeholder, so the effects,
-    /// warnings and refusal in its reply are irrelevant.
+    /// A dry run without `--until` only looks for the safe times. The cluster checks the current time as a placeholder,
+    /// so the effects, warnings and refusal in its reply are irrelevant.
     fn has_until(&self) -> bool {
-        self.until.is_some()
+        self.until.is_some() || !self.dry_run
     }
 }
 
@@ -256,7 +259,11 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
 
     // Take earlier imports from the status, because the plan lacks them if the caller has limited rights.
     let status = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner();
-    let partitions = status.partitions.iter().filter(|partition| partition.source == arguments.source).count() as u32;
+    let partitions = Vec::from_iter(status.partitions.iter().filter(|partition| partition.source == arguments.source));
+    let ends_with_files = arguments.until.is_none() && !arguments.dry_run;
+    let is_topic_empty = !partitions.is_empty() && partitions.iter().all(|partition| partition.log_end == 0);
+    ensure!(!ends_with_files || (is_topic_empty && !arguments.append), ClassifiedError::invalid(UNTIL_IS_MISSING));
+    let partitions = partitions.len() as u32;
     let mut earlier = status.imports;
     earlier.retain(|interval| interval.source == arguments.source);
     let from = start_of_interval(arguments, level, &earlier, until).map_err(ClassifiedError::refused)?;
@@ -264,6 +271,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let options = ImportOptions {
         from,
         until,
+        ends_with_files,
         skip_invalid: arguments.skip_invalid,
         memory: memory_budget(arguments.memory),
         registry: arguments.format.registry(&plan)?,
@@ -301,13 +309,7 @@ fn about_lookups(plan: &Plan, source: SourceId) -> Vec<String> {
 
 fn end_of_interval(arguments: &ImportArguments) -> anyhow::Result<Timestamp> {
     let now = clock::wall();
-    let until = match &arguments.until {
-        Some(text) => Timestamp::parse(text).context("--until")?,
-        None if arguments.dry_run => now,
-        None => bail!(
-            "--until is missing: the files count before that time, and the topic from then on; --dry-run prints the safe times"
-        ),
-    };
+    let until = arguments.until.as_deref().map_or(Ok(now), Timestamp::parse).context("--until")?;
     ensure!(
         until <= now,
         "--until {until} is in the future, so live events would not count; set it to the end of the files"

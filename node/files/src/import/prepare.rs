@@ -12,7 +12,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportFile, ImportIndex};
 use featuregrid_protocol::limits::IMPORT_FILE_BYTES;
 use featuregrid_protocol::plan::{Plan, SourceKind};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::holes::HoleFinder;
@@ -61,7 +61,11 @@ impl PreparedImport {
             bail!(ClassifiedError::invalid(warnings.join("\n")));
         }
 
-        let index = ImportIndex { until: options.until, files: Vec::new(), tables: checker.tables };
+        let until = match checker.counts.times {
+            Some((_, newest)) if options.ends_with_files => options.until.min(newest + Span::TICK),
+            _ => options.until,
+        };
+        let index = ImportIndex { until, files: Vec::new(), tables: checker.tables };
         let content = ChunkFile::new().context(NO_SPACE)?;
         let mut import = Self { index, counts: checker.counts, warnings, content };
 
@@ -79,6 +83,7 @@ impl PreparedImport {
         let mut packed_rows = 0;
         let pack = |time, row: &[u8]| {
             holes.add(time);
+            import.counts.last_hour += u64::from(time >= until - Span::seconds(3600));
             write_frame(&mut frames, time, row)?;
             packed_rows += 1;
             let is_last_row = packed_rows == import.counts.imported;

@@ -19,7 +19,7 @@ use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
-use featuregrid_protocol::time::{Span, Timestamp, epoch};
+use featuregrid_protocol::time::{Timestamp, epoch};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::sort::RowSorter;
@@ -38,6 +38,8 @@ pub struct ImportOptions {
     /// [`Timestamp::MIN`] if the import replaces all earlier ones.
     pub from: Timestamp,
     pub until: Timestamp,
+    /// Whether `until` is only a limit, and the import ends just after its newest event.
+    pub ends_with_files: bool,
     pub skip_invalid: bool,
     /// The approximate limit in bytes for the sort.
     pub memory: usize,
@@ -195,7 +197,6 @@ impl<'p> RowChecker<'p> {
 
         counts.oldest = inside.chain(counts.oldest).min();
         counts.imported += 1;
-        counts.last_hour += u64::from(time >= *until - Span::seconds(3600));
         self.sorter.push(time, encoded).context(NO_SPACE)
     }
 

@@ -45,6 +45,7 @@ fn interval(from: Timestamp, until: Timestamp) -> ImportOptions {
     ImportOptions {
         from,
         until,
+        ends_with_files: false,
         skip_invalid: false,
         memory: 1 << 20,
         registry: None,

@@ -146,7 +146,13 @@ class ClientBase:
             return self._backend.push_many(catalog, source, events, options, show)
 
     def _import_events(
-        self, source: str, events: Any, until: Time, timeout: Duration, progress: bool | None, options: ImportOptions
+        self,
+        source: str,
+        events: Any,
+        until: Time | None,
+        timeout: Duration,
+        progress: bool | None,
+        options: ImportOptions,
     ) -> dict[str, Any]:
         optional_import("pyarrow")
         from ._offline.events import import_paths

@@ -137,7 +137,7 @@ class AsyncClient(ClientBase):
         source: str,
         events: Any,
         *,
-        until: Time,
+        until: Time | None = None,
         timeout: Duration = UNLIMITED,
         progress: bool | None = None,
         **options: Unpack[ImportOptions],

@@ -201,7 +201,7 @@ class Client(ClientBase):
         source: str,
         events: Any,
         *,
-        until: Time,
+        until: Time | None = None,
         timeout: Duration = UNLIMITED,
         progress: bool | None = None,
         **options: Unpack[ImportOptions],
@@ -214,7 +214,8 @@ class Client(ClientBase):
             source: Its name.
             events: A frame, a list of dicts, an Arrow stream, or one or several files or folders, also as `s3://` URLs.
                 The rows may be in any order. A stream is written to TMPDIR batch by batch.
-            until: The events count before this time, and the topic from then on.
+            until: The events count before this time, and the topic from then on. If the topic has never had a record,
+                the default is just after the newest event.
             append: Whether to add the time from the `until` of the last import to this one.
             start: Replaces only the time from here to `until`, like `--from`.
             complete: Whether the source had no event before its imports, so that no window lacks any.

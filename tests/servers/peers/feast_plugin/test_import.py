@@ -1,7 +1,9 @@
 """`featuregrid feast import`."""
 
 import re
+import sys
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 import yaml
@@ -62,6 +64,16 @@ def test_view_without_an_entity_gets_one_without_join_keys(servers, capsys):
     view = stream_view("sold", [Aggregation("units", "sum", HOUR)], entities=())
     assert main(["import", str(repository(servers, [view]).repo_path)]) == 0
     assert yaml.safe_load(capsys.readouterr().out)["entities"] == {"everyone": {"join_keys": []}}
+
+
+def test_repository_without_stream_views_names_its_views(servers, capsys):
+    run(Path(sys.executable).with_name("feast"), "init", "starter", cwd=servers.folder)
+    folder = servers.folder / "starter/feature_repo"
+    run(Path(sys.executable).with_name("feast"), "apply", cwd=folder)
+    assert main(["import", str(folder)]) == 1
+    errors = capsys.readouterr().err
+    assert "view `driver_hourly_stats`: its rows" in errors and "view `transformed_conv_rate`: its transformation" in errors
+    assert "feast apply" not in errors
 
 
 def test_a_folder_that_is_no_repository(tmp_path, capsys):

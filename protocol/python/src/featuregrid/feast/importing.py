@@ -17,6 +17,10 @@ from ..definitions import validate
 from ..errors import DefinitionsError, InvalidRequest
 from ._stream_view import TranslatedView
 
+_NO_AGGREGATIONS = "it has no aggregations, and stays in the store `other`"
+_BATCH = "its rows are computed elsewhere, so it stays in the store `other`; or declare its files under `tables`"
+_ON_DEMAND = "its transformation is Python, so Feast keeps running it; or write it as `derived` features"
+
 
 class Translation:
     """Valid definitions, and the views that are not in them. A view is translated whole or not at all."""
@@ -63,18 +67,22 @@ class Translation:
 
 def translate(repository: Path, decimals: Mapping[str, int]) -> Translation:
     """Reads the registry that the repository names. `decimals` has the digits after the point of float columns."""
-    project, entities, views = _read_registry(repository)
+    project, entities, views, others = _read_registry(repository)
+    if not views and not others:
+        raise InvalidRequest(f"project `{project}` has no feature views; run `feast apply` first")
+    others |= {view.name: _NO_AGGREGATIONS for view in views if not view.aggregations and view.udf_string is None}
+    views = [view for view in views if view.name not in others]
+    if not views:
+        reasons = "".join(f"\nview `{name}`: {reason}" for name, reason in sorted(others.items()))
+        raise InvalidRequest(f"project `{project}` has no StreamFeatureView with aggregations to translate{reasons}")
+
     columns = {aggregation.column for view in views for aggregation in view.aggregations}
-    if not columns:
-        raise InvalidRequest(f"project `{project}` has no StreamFeatureView with aggregations; run `feast apply` first")
     for column in decimals:
         if column not in columns:
             raise InvalidRequest(f"--decimals: no aggregation has the column `{column}`; {suggest(column, columns)}")
     translation = Translation(project)
+    translation.notes += sorted(others.items())
     for view in sorted(views, key=lambda view: view.name):
-        if not view.aggregations and view.udf_string is None:
-            translation.notes.append((view.name, "it has no aggregations, and stays in the store `other`"))
-            continue
         try:
             translation.add(TranslatedView(view, entities, decimals))
         except DefinitionsError as error:
@@ -82,7 +90,8 @@ def translate(repository: Path, decimals: Mapping[str, int]) -> Translation:
     return translation
 
 
-def _read_registry(repository: Path) -> tuple[str, dict[str, Entity], list[StreamFeatureView]]:
+def _read_registry(repository: Path) -> tuple[str, dict[str, Entity], list[StreamFeatureView], dict[str, str]]:
+    """The project, its entities, its stream views, and why each other view is not translated."""
     if not (repository / "feature_store.yaml").is_file():
         raise InvalidRequest(f"{repository} has no feature_store.yaml; name the folder of a Feast repository")
     try:
@@ -92,7 +101,10 @@ def _read_registry(repository: Path) -> tuple[str, dict[str, Entity], list[Strea
             store = FeatureStore(repo_path=str(repository))
             # Loading a function would need the modules of the repository, and the Python version that stored it.
             views = store.registry.list_stream_feature_views(store.project, skip_udf=True)
-            return store.project, {entity.name: entity for entity in store.list_entities()}, views
+            others = {view.name: _BATCH for view in store.registry.list_feature_views(store.project, skip_udf=True)}
+            on_demand = store.registry.list_on_demand_feature_views(store.project, skip_udf=True)
+            others |= {view.name: _ON_DEMAND for view in on_demand}
+            return store.project, {entity.name: entity for entity in store.list_entities()}, views, others
     except Exception as error:
         # Each kind of registry raises the errors of its own driver.
         raise InvalidRequest(f"Feast cannot read the registry of {repository}: {error}") from error

@@ -128,6 +128,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
             "request": request.collect::<Vec<_>>(), "name": view.name, "entity": view.entity, "keys": key_names(view), "source": plan.source_of(view).name,
             "features": view.results().count(), "tiles": largest.tiles(), "largest_entity_bytes": largest.bytes(),
             "largest_entity": largest_entity::as_json(plan, view),
+            "files": plan.source_of(view).files().map(|files| json!({"connection": files.connection, "path": files.path})),
             "column_ids": view.measures.iter().map(|measure| format!("{:016x}", measure.id.0)).collect::<Vec<_>>(),
         })
     });

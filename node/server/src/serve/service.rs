@@ -146,8 +146,25 @@ pub(super) fn read_status(error: ReadError) -> Status {
     }
 }
 
-/// Like [`read_status`], and adds the reason if a partition is halted.
+/// Says why a table will never be loaded, if this node lacks its connection.
+fn missing_connection(node: &Node, table: &str) -> Option<String> {
+    let plan = node.router.plan();
+    let connection = &plan.sources[plan.sources.id_of(table)?].files()?.connection;
+    (!node.sinks.has_connection(connection)).then(|| {
+        format!(
+            "table `{table}` is not loaded, because this node has no connection `{connection}`; set connections.{connection}.url and restart it"
+        )
+    })
+}
+
+/// Like [`read_status`], and adds the reason if a partition is halted or a connection is missing.
 pub(super) fn read_status_with_halt(node: &Node, caller: &CallerIdentity, error: ReadError) -> Status {
+    if let ReadError::Loading { table, .. } = &error
+        && let Some(why) = missing_connection(node, table)
+    {
+        return Status::unavailable(why);
+    }
+
     let has_own_cause = matches!(error, ReadError::UnreadableSource { .. });
     let status = read_status(error);
     match CallerRights::new(caller, &node.router.plan(), SEEING).halt_reason(node).filter(|_| !has_own_cause) {

@@ -58,7 +58,7 @@ use crate::state::visibility::VisibleState;
 pub enum ReadError {
     /// The requested offsets were not reached in time.
     #[error(
-        "the state did not reach the offsets of `at_least` within the deadline; try again later, or with lower offsets"
+        "the state did not reach the offsets of `at_least` within the deadline; try again later, or with a longer timeout; a derived source can be behind by its `every`"
     )]
     Behind,
     /// The state is older than the client accepts.

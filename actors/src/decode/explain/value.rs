@@ -134,6 +134,7 @@ fn type_name(field: &FieldPlan, wanted: ValueType) -> String {
         ValueType::Decimal(scale) if field.is_wide() => format!("decimal(38, {scale})"),
         ValueType::Bool => "bool".to_owned(),
         ValueType::Int => "int".to_owned(),
+        ValueType::Float => "float".to_owned(),
         ValueType::Timestamp => "timestamp".to_owned(),
         _ => wanted.to_string(),
     }

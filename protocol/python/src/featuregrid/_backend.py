@@ -1,7 +1,7 @@
 """Reads and pushes against a cluster, with a cached description of its definitions."""
 
 from collections.abc import Sequence
-from typing import Any, Protocol
+from typing import Any, NoReturn, Protocol
 
 from . import _changes, _erasure, _sources
 from ._batch import Batch
@@ -91,6 +91,9 @@ class ClusterBackend:
 
     def __repr__(self) -> str:
         return repr(",".join(self._nodes.seeds))
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a client has open connections, and cannot be pickled; create one in each process")
 
     def close(self) -> None:
         self._nodes.close()

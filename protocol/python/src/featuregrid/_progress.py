@@ -35,3 +35,6 @@ def progress_bar(show: bool | None, first_step: str, unit: str) -> Iterator[Show
     options = {"total": 1, "miniters": 0, "leave": False, "delay": 0 if show else _DELAY_SECONDS}
     with optional_import("tqdm").tqdm(desc=first_step, bar_format=layout, **options) as bar:
         yield update
+        # A notebook keeps the last state of a bar that it has shown.
+        bar.mininterval = 0
+        bar.update(bar.total - bar.n)

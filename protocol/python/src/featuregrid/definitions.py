@@ -19,7 +19,7 @@ from ._tables import Table
 from ._wire import DESCRIBE
 from .client import Client
 from .definition_types import DefinitionsDict
-from .errors import DefinitionsError, Mistake, ProgramFailed
+from .errors import DefinitionsError, InvalidRequest, Mistake, ProgramFailed
 
 Definitions: TypeAlias = WrittenDefinitions | Client
 """A file, a folder, YAML text, a dict, a list of these, or a client, for the active definitions of its cluster."""
@@ -50,6 +50,8 @@ def infer(
         sample: The number of rows to read.
         zone, decimal_mark, date_order: As in `training_set`.
     """
+    if table and (key is not None or time is not None):
+        raise InvalidRequest("with `table=True`, the key of each change is that of its row; leave out `key` and `time`")
     with scratch_folder() as folder:
         if not isinstance(events, str | os.PathLike):
             optional_import("pyarrow")

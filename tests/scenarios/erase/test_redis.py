@@ -80,6 +80,17 @@ def test_values_of_earlier_definitions_leave_redis(servers, redis, layout, later
     assert keys(redis) == []
 
 
+def test_values_that_were_written_through_another_connection_leave_redis(servers, redis):
+    connections = {name: {"url": f"redis://{redis.address}"} for name in ("cache", "alias")}
+    text = shop("plain", users=["users"]).replace('"cache"', '"alias"')
+    node = start_node(servers, text, *HISTORY, connections=connections).ready()
+    pay(node, "ann")
+    until("it has sent", lambda: sink(node, "users")["sent"])
+    node.command("apply", servers.write("later.yaml", shop("plain", users=["users:n"])), *WAIT)
+    erase(node, "ann")
+    assert keys(redis) == []
+
+
 def test_text_key_that_is_written_as_an_integer_leaves_redis(servers, redis):
     numbered = {"features": ["users"], "redis": {"connection": "cache", "entity_types": {"user": "int64"}}}
     node = start(servers, redis, shop("feast", users=numbered))

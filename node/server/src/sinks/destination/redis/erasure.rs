@@ -76,6 +76,10 @@ impl NodeSinks {
                         may_be_of_others |= has_deleted && possible > certain;
                     }
                     if may_be_of_others {
+                        tracing::warn!(
+                            place = group.place(),
+                            "an erased key may have been shared with another entity; a resend restores that, or its next event if the sink has a `where`"
+                        );
                         let present = group.sinks.keys().filter_map(|name| history.latest().plan.sink(name));
                         try_join_all(present.filter(|sink| sink.is_cache()).map(|sink| self.store_resend(sink)))
                             .await?;
@@ -121,21 +125,29 @@ impl NodeSinks {
         findings
     }
 
-    /// What sinks have written for entities with one of these join keys, to the connections that they still use. That
-    /// includes removed sinks, and the earlier layouts and features of the others.
+    /// What sinks may have written for entities with one of these join keys, to the connections that they use now. That
+    /// includes removed sinks and earlier definitions, whatever their connection, which may be another name for it.
     fn redis_groups<'p>(&self, history: &'p ActivationHistory, join_keys: &BTreeSet<&str>) -> Vec<SinkGroup<'p>> {
         if !self.erases_in_redis() {
             return Vec::new();
         }
         let latest = &history.latest().plan;
         let in_use = BTreeSet::from_iter(redis_sinks(latest).map(|(_, to)| &to.connection));
+        let is_cluster = |name: &String| self.context.settings.connections.get(name).is_some_and(|it| it.is_cluster);
 
         let mut groups = BTreeMap::new();
         for (sink, to) in history.plans().iter().flat_map(|plan| redis_sinks(plan)) {
             let key_names = Vec::from_iter(key_names(sink));
-            if in_use.contains(&to.connection) && key_names.iter().any(|name| join_keys.contains(name)) {
-                let place = (&to.connection, to.layout == RedisLayout::Plain, key_names.clone());
-                groups.entry(place).or_insert_with(|| SinkGroup::new(&latest.project, to, key_names)).add(sink);
+            if !key_names.iter().any(|name| join_keys.contains(name)) {
+                continue;
+            }
+            let is_plain = to.layout == RedisLayout::Plain;
+            for &connection in in_use.iter().filter(|name| !(is_plain && is_cluster(name))) {
+                let new_group = || {
+                    let to = RedisDestination { connection: connection.clone(), ..to.clone() };
+                    SinkGroup::new(&latest.project, to, key_names.clone())
+                };
+                groups.entry((connection, is_plain, key_names.clone())).or_insert_with(new_group).add(sink);
             }
         }
         groups.into_values().collect()
@@ -152,10 +164,10 @@ fn redis_sinks(plan: &Plan) -> impl Iterator<Item = (&SinkPlan, &RedisDestinatio
 /// A field of the hash in Feast's layout, or the end of a key in the plain one.
 type ValueName = Vec<u8>;
 
-/// Sinks that have written the same entities to the same place, and so may share keys or fields.
+/// Sinks that may have written the same entities to the same place, and so may share keys or fields.
 struct SinkGroup<'p> {
     project: &'p str,
-    to: &'p RedisDestination,
+    to: RedisDestination,
     key_names: Vec<&'p str>,
     /// What the last definition of each sink writes, beginning with its guard.
     sinks: BTreeMap<&'p str, Vec<ValueName>>,
@@ -164,7 +176,7 @@ struct SinkGroup<'p> {
 }
 
 impl<'p> SinkGroup<'p> {
-    fn new(project: &'p str, to: &'p RedisDestination, key_names: Vec<&'p str>) -> Self {
+    fn new(project: &'p str, to: RedisDestination, key_names: Vec<&'p str>) -> Self {
         Self { project, to, key_names, sinks: BTreeMap::new(), former_names: BTreeSet::new() }
     }
 
@@ -186,8 +198,7 @@ impl<'p> SinkGroup<'p> {
     }
 
     fn place(&self) -> String {
-        let names = Vec::from_iter(self.sinks.keys().map(|name| format!("`{name}`")));
-        format!("the Redis of sink {}", names.join(", "))
+        format!("Redis `{}`, entities of {}", self.to.connection, self.key_names.join(" and "))
     }
 
     fn entity_of(&self, key: &[u8]) -> Option<StoredEntity> {
@@ -211,7 +222,7 @@ struct GroupScan<'g> {
 
 impl<'g> GroupScan<'g> {
     async fn open(sinks: &NodeSinks, group: &'g SinkGroup<'g>) -> anyhow::Result<Self> {
-        let mut connection = connect(&sinks.context, group.to).await?;
+        let mut connection = connect(&sinks.context, &group.to).await?;
         let servers = match &mut connection {
             Connection::Single(_) => vec![0],
             Connection::Cluster(cluster) => {

@@ -205,7 +205,7 @@ fn new_partitions_are_found_and_read_from_their_beginning() {
 }
 
 #[test]
-fn a_new_partition_begins_where_its_log_does_when_it_is_found() {
+fn new_partition_halts_if_it_has_lost_records_before_it_is_found() {
     let topic = TestTopic::create("growing-cut", 1, &[]);
     fill(&topic, 30, 0..1, &[]);
     let mut served = KafkaNodeFixture::start("growing-cut", &[]);
@@ -215,16 +215,7 @@ fn a_new_partition_begins_where_its_log_does_when_it_is_found() {
     fill(&topic, 20, 1..2, &[]);
     topic.delete_before(1, 5);
     served.start_again(&[]);
-    let status = served.wait_for_records(45);
-    assert_eq!(status["partitions"][1]["halted"], "", "{status}");
-    served.stop();
-    served.start_again(&[]);
-    served.wait_for_records(45);
-    served.stop();
-
-    topic.delete_before(1, 8);
-    served.start_again(&[]);
-    let by = "offset 5 is needed, but retention has deleted the records before 8";
+    let by = "offset 0 is needed, but retention has deleted the records before 5";
     served.status(by, |status| {
         status["partitions"][1]["halted"].as_str().is_some_and(|halted| halted.contains(by))
             && sum(status, "records") == 30

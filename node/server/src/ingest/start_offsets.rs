@@ -7,7 +7,10 @@ use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::{RecordError, get_or_create, get_stored};
 use featuregrid_protocol::control::PartitionStart;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
+
+use crate::state::plans::PlanRegistry;
 
 #[derive(Clone, Debug)]
 pub struct StartOffsets(Arc<dyn ObjectStore>);
@@ -22,8 +25,36 @@ impl StartOffsets {
         Ok(get_stored::<PartitionStart>(&*self.0, &ObjectKey::StartOffset(partition)).await?.map(|found| found.begin))
     }
 
+    /// The start offset of a partition that the control log does not list, whose log now begins at `earliest`.
+    ///
+    /// If the partition was added to a topic that the cluster has been reading, its deleted records are missing from the
+    /// features. It then starts at 0, so that it halts like any partition whose records have expired unread.
+    pub async fn discover(
+        &self,
+        plans: &PlanRegistry,
+        partition: PartitionId,
+        earliest: Offset,
+    ) -> Result<Offset, RecordError> {
+        let source = partition.source();
+        let is_added = PartitionId::of(source, 0).is_some_and(|first| plans.start_offset(first).is_some());
+        let has_topic = plans.latest().source(source).is_some_and(|source| !source.has_segments());
+        if !is_added || !has_topic {
+            return self.get_or_record(partition, earliest).await;
+        }
+        if plans.format_level() >= FormatLevel::SOURCE_CHANGES {
+            return self.get_or_record(partition, 0).await;
+        }
+
+        // At this level, a halted partition could never be resumed.
+        let begin = self.get_or_record(partition, earliest).await?;
+        if begin > 0 {
+            tracing::warn!(%partition, records = begin, "the features lack the first records of an added partition");
+        }
+        Ok(begin)
+    }
+
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
-    pub async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, RecordError> {
+    async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, RecordError> {
         let record = PartitionStart { partition, begin: earliest };
         get_or_create(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
     }

@@ -198,7 +198,9 @@ impl TopicWatcher {
             }
             let begin = match self.plans.start_offset(partition) {
                 Some(begin) => begin,
-                None => self.start_offsets.get_or_record(partition, self.log.bounds(partition)?.earliest).await?,
+                None => {
+                    self.start_offsets.discover(&self.plans, partition, self.log.bounds(partition)?.earliest).await?
+                }
             };
             let Some(index) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);

@@ -96,12 +96,12 @@ impl LogOpening {
             outage_policy.spawn_request(request).await?;
 
         let stored = StartOffsets::of(Arc::clone(&self.objects));
-        // A partition starts at its offset in the control log, or else at its earliest offset when a node first found
-        // it.
+        // A partition starts at its offset in the control log, or else at the one that was recorded when a node first
+        // found it.
         for (partition, earliest) in earliest_offsets.0 {
             let first = match self.v0.0.get(&partition) {
                 Some(first) => *first,
-                None => stored.get_or_record(partition, earliest).await?,
+                None => stored.discover(&self.plans, partition, earliest).await?,
             };
             self.progress.add(partition, first);
         }

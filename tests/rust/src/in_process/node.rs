@@ -385,8 +385,6 @@ async fn partitions_halt_when_retention_deleted_their_start() {
 struct GrowingLog {
     log: EmbeddedLog,
     shown: Arc<AtomicUsize>,
-    /// The earliest retained offset of every partition but the first two.
-    cut: Arc<AtomicU64>,
 }
 
 impl EventLog for GrowingLog {
@@ -402,8 +400,7 @@ impl EventLog for GrowingLog {
         Ok(partitions)
     }
     fn bounds(&self, partition: PartitionId) -> Result<featuregrid_base::log::PartitionBounds, LogError> {
-        let earliest = if partition.number() < 2 { 0 } else { self.cut.load(Ordering::Relaxed) };
-        self.log.bounds(partition).map(|bounds| featuregrid_base::log::PartitionBounds { earliest, ..bounds })
+        self.log.bounds(partition)
     }
     fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_base::log::LogConsumer>, LogError> {
         self.log.open(from)
@@ -414,14 +411,13 @@ impl EventLog for GrowingLog {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partition_starts_at_its_earliest_offset_when_discovered() {
+async fn discovered_partition_is_read_from_its_beginning() {
     let folder = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::new(&folder);
     fixture.append(10_000);
     let shown = Arc::new(AtomicUsize::new(2));
-    let cut = Arc::new(AtomicU64::new(700));
     let growing = || {
-        let growing = GrowingLog { log: fixture.log.clone(), shown: Arc::clone(&shown), cut: Arc::clone(&cut) };
+        let growing = GrowingLog { log: fixture.log.clone(), shown: Arc::clone(&shown) };
         NodeSettings { log: always(growing), ..fixture.settings(DEFINITIONS) }
     };
     let records = |status: featuregrid_server::node::status::NodeStatus| {
@@ -437,29 +433,26 @@ async fn partition_starts_at_its_earliest_offset_when_discovered() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
-    assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
+    assert_eq!(records(status(&node).await), ends[..3]);
     // A restarted shard uses the same start offset.
     restart_shard(&node, 0).await;
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
-    assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
+    assert_eq!(records(status(&node).await), ends[..3]);
     node.stop().await;
 
     shown.store(4, Ordering::Relaxed);
-    cut.store(600, Ordering::Relaxed);
     let node = Node::start(growing()).await.unwrap();
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
-    assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700, ends[3] - 600]);
+    assert_eq!(records(status(&node).await), ends[..4]);
     let first = digest(&node, Instant::now() + TIMEOUT).await.unwrap();
     node.stop().await;
 
-    // A replay uses the original start offset, whatever the log retains by then.
-    cut.store(500, Ordering::Relaxed);
+    // A replay finds the recorded start offsets.
     let node = Node::start(growing()).await.unwrap();
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(digest(&node, Instant::now() + TIMEOUT).await.unwrap(), first);
     node.stop().await;
 
-    cut.store(650, Ordering::Relaxed);
     let node = Node::start(growing()).await.unwrap();
     let halted = halts(&node, PartitionId(3)).await;
     assert_eq!(node.progress.halted(PartitionId(2)), None);
@@ -473,7 +466,7 @@ async fn a_partition_that_joins_later_is_read_from_its_beginning() {
     let mut fixture = Fixture::new(&folder);
     fixture.append(10_000);
     let shown = Arc::new(AtomicUsize::new(2));
-    let growing = GrowingLog { log: fixture.log.clone(), shown: Arc::clone(&shown), cut: Arc::default() };
+    let growing = GrowingLog { log: fixture.log.clone(), shown: Arc::clone(&shown) };
     let node = Node::start(NodeSettings { log: always(growing), ..fixture.settings(DEFINITIONS) }).await.unwrap();
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(node.partitions().len(), 2);

@@ -4,7 +4,7 @@ import json
 import shutil
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Producer, TopicPartition
 
 from clusters import Cluster, balanced
 from kafka_topics import Topic, halted, millis
@@ -48,6 +48,16 @@ def shifted_topic(kafka, name):
     topic.produce([{"value": "{}", "partition": 0}] * 1000 + [{"value": "{}", "partition": 1}] * 3)
     topic.delete_records(1)
     return topic
+
+
+def add_click(topic, partition):
+    topic.produce([{"value": json.dumps({"user": "u1", "ts": millis()}), "partition": partition}])
+
+
+def delete_first(topic, partition):
+    admin = topic.admin()
+    [deleted] = admin.delete_records([TopicPartition(topic.name, partition, 1)]).values()
+    deleted.result()
 
 
 def move(shop, node, topic):
@@ -171,7 +181,7 @@ def test_mirror_is_trusted_only_if_the_old_topic_is_seen_to_end_at_the_stop(serv
     # The mirror never gets these.
     if old_topic == "has another partition":
         grow(shop.clicks, 3)
-        shop.clicks.produce([{"value": json.dumps({"user": "u1", "ts": millis()}), "partition": 2}])
+        add_click(shop.clicks, 2)
     else:
         send(shop.clicks)
     if old_topic == "is deleted":
@@ -194,6 +204,83 @@ def test_source_that_has_read_nothing_moves_to_a_mirror(servers, kafka):
     assert "--trust-mirror" in refusal(node, "sources", "resume", "clicks")
     resume(node, "clicks", "--trust-mirror")
     await_count(node, "clicked", 1)
+
+
+@pytest.mark.parametrize("absence", ["stop", "kill"])
+def test_added_partition_that_has_lost_records_needs_a_gap(servers, kafka, absence):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    node.command("sources", "stop", "clicks")
+    if absence == "kill":
+        resume(node, "clicks")
+        node.kill()
+    grow(shop.clicks, 3)
+    add_click(shop.clicks, 2)
+    delete_first(shop.clicks, 2)
+    add_click(shop.clicks, 2)
+    if absence == "kill":
+        node.start().ready()
+    else:
+        resume(node, "clicks")
+
+    await_state(node, "clicks", "halted")
+    assert "expired" in resume(node, "clicks", "--allow-gap")
+    until("the other click counts", lambda: read(node, "clicked", user="u1") == 2)
+    assert is_partial(node, "clicked")
+
+
+def test_added_partition_starts_at_its_earliest_record_below_level_5(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(level=4)
+    node.kill()
+    grow(shop.clicks, 3)
+    add_click(shop.clicks, 2)
+    delete_first(shop.clicks, 2)
+    add_click(shop.clicks, 2)
+    for _ in range(2):
+        node.start().ready()
+        until("the other click counts", lambda: read(node, "clicked", user="u1") == 1)
+        node.kill()
+    assert "lack the first records of an added partition" in node.log()
+
+
+@pytest.mark.parametrize("flaw", ["has fewer partitions", "has deleted the copy"])
+def test_mirror_that_is_seen_to_lack_records_is_not_trusted(servers, kafka, flaw):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    mirror = Topic(kafka, 2, name="clicks_v2")
+    add_click(shop.clicks, 0)
+    node.command("sources", "stop", "clicks")
+    if flaw == "has fewer partitions":
+        copy(shop.clicks.records(), mirror)
+        grow(shop.clicks, 3)
+        add_click(shop.clicks, 2)
+    else:
+        add_click(shop.clicks, 1)
+        copy(shop.clicks.records(), mirror)
+        delete_first(mirror, 1)
+    move(shop, node, mirror)
+    assert "lacks the first unread record" in refusal(node, "sources", "resume", "clicks", "--trust-mirror")
+    resume(node, "clicks", "--trust-mirror", "--allow-gap")
+    assert is_partial(node, "clicked")
+
+
+def test_partition_that_is_quiet_since_a_move_follows_a_mirror(servers, kafka):
+    shop = TwoTopics(servers, kafka)
+    node = shop.node(*HISTORY)
+    send(shop.clicks)
+    node.command("sources", "stop", "clicks")
+    move(shop, node, successor := Topic(kafka, 2, name="clicks_v2"))
+    resume(node, "clicks", "--complete")
+    add_click(successor, 0)
+    node.command("sources", "stop", "clicks")
+    copy(successor.records(), mirror := Topic(kafka, 2, name="clicks_v3"))
+    move(shop, node, mirror)
+    assert resume(node, "clicks", "--trust-mirror") == {"mirror", "successor"}
+    add_click(mirror, 1)
+    until("all clicks count", lambda: read(node, "clicked", user="u1") == 3)
+    assert not is_partial(node, "clicked")
 
 
 def test_move_erases_no_event_that_was_counted_after_an_erasure(servers, kafka):

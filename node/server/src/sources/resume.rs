@@ -170,7 +170,7 @@ impl SourceCommands {
             ResumeBasis::PartialMirror => ("lacks records that a snapshot or the event history still needs", ""),
             _ => (
                 "lacks the last record that was read, has it more than once, or no record was ever read",
-                "; if it is a mirror, wait until it has caught up, and add --trust-mirror; if it has exactly the events that were not read yet, add --complete",
+                "; if it is a mirror, wait until it has caught up, and use --trust-mirror; if it has exactly the events that were not read yet, and the old topic has none, use --complete",
             ),
         };
         Err(ClassifiedError::refused(format!(
@@ -192,6 +192,12 @@ impl ResumedSource {
             newest_lost: self.newest_lost,
         }
     }
+}
+
+/// Whether the partition has moved to the very beginning of a new topic, and has read nothing there.
+fn is_quiet_since_move(read: &ReadPartition) -> bool {
+    let binding = read.binding;
+    binding.from < binding.first && binding.kafka_offset(read.limit.max(read.furthest().next)) == 0
 }
 
 /// What the brokers show of the topic that a source has read until its stop.
@@ -236,17 +242,17 @@ impl SourceSearch {
                 StartChoice::Earliest => Some(found.earliest),
                 StartChoice::Offsets(offsets) => offsets.get(&partition.number()).copied(),
             };
-            inputs.insert(
-                partition.number(),
-                (read.clone(), found, ResumeChoice { at, is_complete: options.is_complete || *is_mirrored }),
-            );
+            let is_complete =
+                options.is_complete || *is_mirrored || (options.trusts_mirror && is_quiet_since_move(read));
+            inputs.insert(partition.number(), (read.clone(), found, ResumeChoice { at, is_complete }));
         }
 
         let decisions = decide_source(&inputs).map_err(|(number, refusal)| {
             ClassifiedError::refused(format!("partition {number} of `{topic_name}`: {refusal}"))
         })?;
         let is_successor = decisions.values().all(|decision| decision.basis == ResumeBasis::Successor);
-        let old_topic = self.old_topic(cluster, is_cancelled)?;
+        let old = self.open_old_topic(cluster, is_cancelled)?;
+        let old_topic = old.as_ref().map_or(Ok(OldTopic::Unknown), |old| self.inspect_old_topic(old))?;
         if is_successor && !partitions.values().all(ReadPartition::has_read_nothing) {
             self.check_successor(id)?;
         }
@@ -260,6 +266,17 @@ impl SourceSearch {
         }
 
         let mut newest_lost = None;
+        if options.trusts_mirror
+            && let Some(old) = &old
+            && let Some(number) = self.partition_with_a_loss(old, &topic, &decisions)?
+        {
+            if !options.allow_gap {
+                return Err(ClassifiedError::refused(format!(
+                    "partition {number} of `{topic_name}` is missing, or lacks the first unread record of the old topic; add the partition and wait for the mirror, or add --allow-gap"
+                )));
+            }
+            newest_lost = Some(clock::wall() + plan.sources[*source].max_skew);
+        }
         for (partition, read) in partitions {
             let decision = &decisions[&partition.number()];
             newest_lost = newest_lost.max(self.newest_lost(&topic, &old_topic, *partition, read, decision)?);
@@ -278,26 +295,53 @@ impl SourceSearch {
         Ok(())
     }
 
-    fn old_topic(&self, cluster: &KafkaCluster, is_cancelled: &AtomicBool) -> Result<OldTopic, ClassifiedError> {
+    /// The topic that was read until the stop, unless it is the present one, is deleted, or is on other brokers.
+    fn open_old_topic<'a>(
+        &'a self,
+        cluster: &KafkaCluster,
+        is_cancelled: &'a AtomicBool,
+    ) -> Result<Option<TopicSearch<'a>>, ClassifiedError> {
         let source = &self.plan.sources[self.source];
         if source.bound_topic() == source.topic {
-            return Ok(OldTopic::Unknown);
+            return Ok(None);
         }
-        let old =
-            match TopicSearch::open(cluster, source.bound_topic(), &self.plan, &self.services.schemas, is_cancelled) {
-                Ok(old) if old.id()? == self.read_id => old,
-                _ => return Ok(OldTopic::Unknown),
-            };
+        match TopicSearch::open(cluster, source.bound_topic(), &self.plan, &self.services.schemas, is_cancelled) {
+            Ok(old) if old.id()? == self.read_id => Ok(Some(old)),
+            _ => Ok(None),
+        }
+    }
 
-        // The topic may have got further partitions since the stop.
-        for number in 0..old.partition_count()? as u32 {
-            let Some(partition) = PartitionId::of(self.source, number) else { return Ok(OldTopic::Unknown) };
-            let offset = self.partitions.get(&partition).map_or(0, |read| read.binding.kafka_offset(read.limit));
+    /// Kafka's offset of the stop in each partition of the old topic, which may have got further partitions since.
+    fn stop_offsets(&self, old: &TopicSearch<'_>) -> Result<Vec<(PartitionId, Offset)>, ClassifiedError> {
+        let all = (0..old.partition_count()? as u32).filter_map(|number| PartitionId::of(self.source, number));
+        let offset =
+            |partition| self.partitions.get(&partition).map_or(0, |read| read.binding.kafka_offset(read.limit));
+        Ok(all.map(|partition| (partition, offset(partition))).collect())
+    }
+
+    fn inspect_old_topic(&self, old: &TopicSearch<'_>) -> Result<OldTopic, ClassifiedError> {
+        for (partition, offset) in self.stop_offsets(old)? {
             if old.uncommitted_end(partition)? > offset {
-                return Ok(OldTopic::Continued { number, offset });
+                return Ok(OldTopic::Continued { number: partition.number(), offset });
             }
         }
         Ok(OldTopic::Ended)
+    }
+
+    /// A partition in which no copy marks the place, and whose mirror is seen to lack unread records.
+    fn partition_with_a_loss(
+        &self,
+        old: &TopicSearch<'_>,
+        mirror: &TopicSearch<'_>,
+        decisions: &BTreeMap<u32, PartitionDecision>,
+    ) -> Result<Option<u32>, ClassifiedError> {
+        for (partition, offset) in self.stop_offsets(old)? {
+            let is_unmarked = decisions.get(&partition.number()).is_none_or(|it| it.basis == ResumeBasis::Successor);
+            if is_unmarked && !mirror.begins_with(old, partition, offset)? {
+                return Ok(Some(partition.number()));
+            }
+        }
+        Ok(None)
     }
 
     fn check_partitions(&self, in_topic: usize) -> Result<(), ClassifiedError> {

@@ -94,6 +94,37 @@ impl<'a> TopicSearch<'a> {
         Ok(time)
     }
 
+    /// Whether this mirror has the first record that `original` has from `offset` on, or can still get it. That is for a
+    /// partition from which nothing was read, so the record must be the mirror's first.
+    pub(super) fn begins_with(
+        &self,
+        original: &Self,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<bool, ClassifiedError> {
+        let offset = offset.max(original.log.bounds(in_topic(partition))?.earliest);
+        let Some(first) = original.fingerprint_at(partition, offset)? else { return Ok(true) };
+        if partition.number() as usize >= self.partition_count()? {
+            return Ok(false);
+        }
+        let earliest = self.log.bounds(in_topic(partition))?.earliest;
+        Ok(earliest == 0 || self.fingerprint_at(partition, earliest)?.is_some_and(|copy| first.is_copied_by(copy)))
+    }
+
+    /// The fingerprint of the first record from `offset` on.
+    fn fingerprint_at(
+        &self,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<Option<RecordFingerprint>, ClassifiedError> {
+        let mut first = None;
+        self.read(partition, offset, Offset::MAX, &mut |record| {
+            first = fingerprint(record);
+            Ok(first.is_none())
+        })?;
+        Ok(first)
+    }
+
     /// Whether the partition has not been truncated. Retention and compaction leave it intact.
     fn is_intact(
         &self,

@@ -208,7 +208,7 @@ def test_source_that_has_read_nothing_moves_to_a_mirror(servers, kafka):
 
 @pytest.mark.parametrize("absence", ["stop", "kill"])
 def test_added_partition_that_has_lost_records_needs_a_gap(servers, kafka, absence):
-    shop = TwoTopics(servers, kafka)
+    shop = TwoTopics(servers, kafka, DERIVED)
     node = shop.node(*HISTORY)
     send(shop.clicks)
     node.command("sources", "stop", "clicks")
@@ -226,8 +226,8 @@ def test_added_partition_that_has_lost_records_needs_a_gap(servers, kafka, absen
 
     await_state(node, "clicks", "halted")
     assert "expired" in resume(node, "clicks", "--allow-gap")
-    until("the other click counts", lambda: read(node, "clicked", user="u1") == 2)
-    assert is_partial(node, "clicked")
+    until("the other click counts", lambda: all(read(node, view, user="u1") == 2 for view in ("clicked", "again")))
+    assert is_partial(node, "clicked") and is_partial(node, "again")
 
 
 def test_added_partition_starts_at_its_earliest_record_below_level_5(servers, kafka):

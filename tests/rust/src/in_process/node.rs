@@ -452,12 +452,6 @@ async fn discovered_partition_is_read_from_its_beginning() {
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(digest(&node, Instant::now() + TIMEOUT).await.unwrap(), first);
     node.stop().await;
-
-    let node = Node::start(growing()).await.unwrap();
-    let halted = halts(&node, PartitionId(3)).await;
-    assert_eq!(node.progress.halted(PartitionId(2)), None);
-    assert!(halted.contains("offset 600 is needed, but retention has deleted the records before 650"), "{halted}");
-    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,9 @@ def write_tables(tables: Mapping[str, Any], views: Views, connections: Connectio
     for name in tables:
         if name not in files_of:
             advice = "a table of a topic gets its rows from `push`"
-            raise InvalidRequest(f"`tables`: no table with `files` is called `{name}`; {suggest(name, files_of)}; {advice}")
+            raise InvalidRequest(
+                f"`tables`: no table with `files` is called `{name}`; {suggest(name, files_of)}; {advice}"
+            )
 
     added = {files_of[name]["connection"]: name for name in tables}
     for connection, name in added.items():

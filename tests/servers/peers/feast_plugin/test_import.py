@@ -72,7 +72,8 @@ def test_repository_without_stream_views_names_its_views(servers, capsys):
     run(Path(sys.executable).with_name("feast"), "apply", cwd=folder)
     assert main(["import", str(folder)]) == 1
     errors = capsys.readouterr().err
-    assert "view `driver_hourly_stats`: its rows" in errors and "view `transformed_conv_rate`: its transformation" in errors
+    assert "view `driver_hourly_stats`: its rows" in errors
+    assert "view `transformed_conv_rate`: its transformation" in errors
     assert "feast apply" not in errors
 
 

@@ -1,5 +1,5 @@
-//! Verifies an erasure by searching the object store, all live nodes, Redis and the control log for its keys. The search
-//! does not rely on the recorded progress.
+//! Verifies an erasure by searching the object store, all live nodes, Redis and the control log for its keys. The
+//! search does not rely on the recorded progress.
 //!
 //! Data is *found* if it belongs to one of the keys. A *mention* is the text of a key in other data, which an erasure
 //! does not remove.

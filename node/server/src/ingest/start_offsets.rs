@@ -27,8 +27,8 @@ impl StartOffsets {
 
     /// The start offset of a partition that the control log does not list, whose log now begins at `earliest`.
     ///
-    /// If the partition was added to a topic that the cluster has been reading, its deleted records are missing from the
-    /// features. It then starts at 0, so that it halts like any partition whose records have expired unread.
+    /// If the partition was added to a topic that the cluster has been reading, its deleted records are missing from
+    /// the features. It then starts at 0, so that it halts like any partition whose records have expired unread.
     pub async fn discover(
         &self,
         plans: &PlanRegistry,

@@ -94,8 +94,8 @@ impl<'a> TopicSearch<'a> {
         Ok(time)
     }
 
-    /// Whether this mirror has the first record that `original` has from `offset` on, or can still get it. That is for a
-    /// partition from which nothing was read, so the record must be the mirror's first.
+    /// Whether this mirror has the first record that `original` has from `offset` on, or can still get it. That is for
+    /// a partition from which nothing was read, so the record must be the mirror's first.
     pub(super) fn begins_with(
         &self,
         original: &Self,

@@ -256,8 +256,8 @@ impl<'g> GroupScan<'g> {
         Ok(Some(keys.iter().filter_map(|key| self.group.entity_of(key)).collect()))
     }
 
-    /// Returns whether Redis has values of the entity. With a stamp, only those from before that erasure count, and they
-    /// are deleted.
+    /// Returns whether Redis has values of the entity. With a stamp, only those from before that erasure count, and
+    /// they are deleted.
     async fn run_script(&mut self, entity: &StoredEntity, stamp: Option<u64>) -> RedisResult<bool> {
         let SinkGroup { sinks, former_names, .. } = self.group;
         let mut call = ERASE.prepare_invoke();

@@ -202,11 +202,11 @@ fn is_quiet_since_move(read: &ReadPartition) -> bool {
 
 /// What the brokers show of the topic that a source has read until its stop.
 enum OldTopic {
-    /// It has nothing after the stop.
+    /// The topic has nothing after the stop.
     Ended,
     /// This partition has records or an open transaction from this offset of Kafka on.
     Continued { number: u32, offset: Offset },
-    /// It is deleted, or on other brokers.
+    /// The topic is deleted, or on other brokers.
     Unknown,
 }
 

@@ -116,7 +116,7 @@ def test_refusals_and_damage_are_told_from_an_outage(servers, package):
     assert exit_codes("tables", "sync", "tiers") == [FAILED, REFUSED]
     assert exit_codes(*export, "--from", iso(payments.ago(5))) == [FAILED, REFUSED]
     for mistake in (
-        export[:3],
+        [*export[:3], "--append"],
         ["import", "paymenst", *export[2:]],
         [*export[:4], iso(payments.ago(1000))],
         [*export[:2], servers.write("columns.csv", "user,other\nk1,1\n"), *export[3:]],

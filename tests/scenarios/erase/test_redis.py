@@ -96,9 +96,12 @@ def test_text_key_that_is_written_as_an_integer_leaves_redis(servers, redis):
     node = start(servers, redis, shop("feast", users=numbered))
     pay(node, "007", "8")
     until("it has sent", lambda: sink(node, "users")["sent"] == 2)
-    assert verify(node, "007")["mentions"]
+    assert verify(node, "007")["found"] and not any(verify(node, "7").values())
+    for other_spelling in ("7", "08"):
+        erase(node, other_spelling)
+    assert redis("DBSIZE") == "2" and sink(node, "users")["sent"] == 2
     erase(node, "007")
-    assert redis("DBSIZE") == "1" and verify(node, "8")["found"] and not verify(node, "007")["mentions"]
+    assert redis("DBSIZE") == "1" and verify(node, "8")["found"] and not any(verify(node, "007").values())
 
 
 def test_redis_cluster_is_scanned_on_every_server(servers):
@@ -143,13 +146,29 @@ def test_erasure_waits_for_redis_and_keeps_what_came_after_it(servers, redis):
     assert keys(redis) == []
 
 
-def test_entity_with_an_ambiguous_plain_key_is_sent_again(servers, redis):
-    node = start(servers, redis, shop("plain", visits=["visits"]))
+def test_entity_with_an_ambiguous_plain_key_stays(servers, redis):
+    node = start(servers, redis, shop("plain", visits={"features": ["visits"], "where": "event.amount > 0"}))
     pay(node, "ann", "ann:2", ip="fe80::1")
     until("it has sent", lambda: sink(node, "visits")["sent"] == 2)
     erase(node, "ann")
-    until("only the other is left", lambda: keys(redis) == ["ann:2:fe80::1:_fg:visits", "ann:2:fe80::1:visits"])
-    assert verify(node, "ann")["mentions"] and node.command("erase", "verify", "user=ann")
+    assert keys(redis) == ["ann:2:fe80::1:_fg:visits", "ann:2:fe80::1:visits"]
+    assert not any(verify(node, "ann").values()) and verify(node, "ann:2")["found"]
+
+
+@pytest.mark.parametrize("has_condition", [False, True])
+def test_ambiguous_key_from_before_the_upgrade_is_sent_again_or_reported(servers, redis, has_condition):
+    visits = {"features": ["visits"]} | ({"where": "event.amount > 0"} if has_condition else {})
+    node = start(servers, redis, shop("plain", visits=visits).replace('"version": 2, ', ""), level=4)
+    pay(node, "ann", "ann:2", ip="fe80::1")
+    until("it has sent", lambda: sink(node, "visits")["sent"] == 2)
+    before = keys(redis)
+    node.command("upgrade")
+    erase(node, "ann")
+    if has_condition:
+        assert keys(redis) == before and "by hand" in verify(node, "ann")["problems"][0]
+    else:
+        until("only the other is left", lambda: keys(redis) == [key for key in before if key.startswith("ann:2:")])
+        node.command("erase", "verify", "user=ann")
 
 
 def test_redis_is_left_alone_below_level_5(servers, redis):

@@ -7,20 +7,23 @@
 //! A restore takes the epochs back. An owner that is refused, and still has its lease afterwards, knows that the guard
 //! is not that of a successor. It writes again, on the condition that the guard is unchanged (S R8).
 //!
-//! `erasure` deletes erased entities, which `stored_keys` recognizes by the names of their keys.
+//! `erasure` deletes erased entities, which `sink_group` recognizes by their keys (`stored_keys`) and guards (`guard`).
 
+mod connection;
 mod erasure;
 mod feast_layout;
+mod guard;
+mod sink_group;
 mod stored_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{LazyLock, OnceLock};
-use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use featuregrid_actors::sinks::encode::to_text;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan, SlotIndex};
@@ -28,38 +31,18 @@ use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::Value;
 use futures_util::{StreamExt, stream};
-use redis::aio::MultiplexedConnection;
-use redis::cluster::ClusterClient;
-use redis::cluster_async::ClusterConnection;
-use redis::{
-    AsyncConnectionConfig, Client, FromRedisValue, IntoConnectionInfo, RedisResult, Script, ScriptInvocation,
-    TlsCertificates,
-};
+use redis::{Script, ScriptInvocation};
 use tokio::sync::Mutex;
 
+use self::connection::{Connection, TIMEOUT, connect, no_answer};
+use self::guard::GuardTail;
 use crate::sinks::{SinkContext, unavailable};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
 const IN_FLIGHT: usize = 256;
 const TAKEN_OVER_MAX: usize = 4096;
 /// How long the status shows another writer after it was last noticed.
 const RIVAL_LIFETIME: Span = Span::seconds(60);
 static WRITE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redis/write.lua")));
-
-#[derive(Clone)]
-enum Connection {
-    Single(MultiplexedConnection),
-    Cluster(ClusterConnection),
-}
-
-impl Connection {
-    async fn invoke<T: FromRedisValue>(&mut self, call: &ScriptInvocation<'_>) -> RedisResult<T> {
-        match self {
-            Self::Single(connection) => call.invoke_async(connection).await,
-            Self::Cluster(connection) => call.invoke_async(connection).await,
-        }
-    }
-}
 
 #[derive(Default)]
 pub(super) struct RedisSink {
@@ -148,50 +131,6 @@ impl RedisSink {
     }
 }
 
-async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result<Connection> {
-    let name = &to.connection;
-    let settings = context.settings.connection(name, "redis")?;
-    ensure!(
-        !settings.is_cluster || to.layout == RedisLayout::Feast,
-        "`layout: plain` does not work with a Redis cluster; use `feast`"
-    );
-    let certificates =
-        settings.read_authorities()?.map(|pem| TlsCertificates { client_tls: None, root_cert: Some(pem) });
-
-    let connect = async {
-        let address = settings.url.as_str().into_connection_info()?;
-        let mut login = address.redis_settings().clone();
-        if let Some(user) = &settings.user {
-            login = login.set_username(user);
-        }
-        if let Some(password) = &settings.password {
-            login = login.set_password(&*password.get());
-        }
-        let address = address.set_redis_settings(login);
-
-        if settings.is_cluster {
-            let mut client = ClusterClient::builder([address]);
-            if let Some(certificates) = certificates {
-                client = client.certs(certificates);
-            }
-            return client.response_timeout(TIMEOUT).build()?.get_async_connection().await.map(Connection::Cluster);
-        }
-
-        let client = match certificates {
-            Some(certificates) => Client::build_with_tls(address, certificates)?,
-            None => Client::open(address)?,
-        };
-        let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
-        client.get_multiplexed_async_connection_with_config(&config).await.map(Connection::Single)
-    };
-    let connected = tokio::time::timeout(TIMEOUT, connect).await.with_context(|| no_answer(to))?;
-    connected.map_err(|error| anyhow::anyhow!("connection `{name}`: {error}"))
-}
-
-fn no_answer(to: &RedisDestination) -> String {
-    format!("connection `{}` does not answer", to.connection)
-}
-
 /// Runs the script, which may replace the guard `replaced`. Returns the guard that has refused the write, if any.
 async fn write(
     connection: &mut Connection,
@@ -227,8 +166,9 @@ fn script_call(
     replaced: &str,
 ) -> Result<ScriptInvocation<'static>, SinkError> {
     let mut version = format!("{:016x}:{}:{}", context.cluster.0, record.epoch.0, record.sequence);
-    if let Some(stamp) = erasure::stamp_of_record(plan, record) {
-        version = format!("{version}:{stamp}");
+    // Earlier releases cannot read a guard that has a tail.
+    if context.services.plans.format_level() >= FormatLevel::ERASED_IN_REDIS {
+        version = format!("{version}:{}", GuardTail::of_record(plan, to, sink, record));
     }
 
     let mut call = WRITE.prepare_invoke();

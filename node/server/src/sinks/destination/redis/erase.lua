@@ -1,39 +1,20 @@
--- Deletes what sinks have written for one entity before its erasure. Returns 1 if there was anything, else 0.
--- ARGV[1]: the stamp of the erasure, or nothing to delete nothing. ARGV[2]: the number of sinks.
--- For each sink, an argument follows with the number of its names, of which the first is that of its guard.
--- The names after those of the last sink are the ones that earlier definitions of the sinks had.
+-- Deletes values of one entity, unless one of its guards has changed. Returns 1 if it has deleted them, else 0.
+-- ARGV[1]: the number of guards. Their expected values follow, each empty if the guard must not exist.
+-- The names are those of the guards, followed by those to delete.
 -- Feast's layout: KEYS[1] is the hash, and the names are its fields, which follow in ARGV.
 -- Plain layout: the names are KEYS.
-local stamp, sinks = tonumber(ARGV[1]), tonumber(ARGV[2])
-local is_hash = #ARGV > 2 + sinks
+local guards = tonumber(ARGV[1])
+local is_hash = #ARGV > 1 + guards
 local names, first = KEYS, 1
-if is_hash then names, first = ARGV, 3 + sinks end
+if is_hash then names, first = ARGV, 2 + guards end
 
--- A key of another type is not from a sink.
-local function read(name)
-  local value
-  if is_hash then value = redis.pcall('HGET', KEYS[1], name) else value = redis.pcall('GET', name) end
-  if type(value) ~= 'table' then return value end
-  if not string.find(value.err, 'WRONGTYPE') then error(value) end
+for guard = 1, guards do
+  local name, value = names[first + guard - 1], nil
+  if is_hash then value = redis.call('HGET', KEYS[1], name) else value = redis.call('MGET', name)[1] end
+  if (value or '') ~= ARGV[1 + guard] then return 0 end
 end
 
--- Sinks can share a name, which stays if one of them has written it since the erasure.
-local is_kept, at = {}, first
-for sink = 1, sinks do
-  local count = tonumber(ARGV[2 + sink])
-  local known = tonumber(string.match(read(names[at]) or '', '^%x+:%d+:%d+:(%d+)$') or 0)
-  if stamp and known >= stamp then
-    for name = at, at + count - 1 do is_kept[names[name]] = true end
-  end
-  at = at + count
+for index = first + guards, #names do
+  if is_hash then redis.call('HDEL', KEYS[1], names[index]) else redis.call('DEL', names[index]) end
 end
-
-local found = 0
-for index = first, #names do
-  local name = names[index]
-  if not is_kept[name] and read(name) then
-    found = 1
-    if stamp and is_hash then redis.call('HDEL', KEYS[1], name) elseif stamp then redis.call('DEL', name) end
-  end
-end
-return found
+return 1

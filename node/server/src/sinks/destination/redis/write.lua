@@ -1,5 +1,5 @@
 -- Writes one entity, unless a later evaluation of the same cluster was written before. In that case, returns its version.
--- ARGV[1]: CLUSTER:EPOCH:SEQUENCE, and possibly :STAMP for erase.lua. ARGV[2]: time to live in milliseconds, or 0.
+-- ARGV[1]: CLUSTER:EPOCH:SEQUENCE, and possibly a tail for erasures. ARGV[2]: time to live in milliseconds, or 0.
 -- ARGV[3]: a later version that may be replaced nevertheless, or nothing.
 -- Feast's layout: KEYS[1] is the hash, ARGV[4] the field of the guard, and fields and values follow.
 -- Plain layout: KEYS[1] is the guard. Each other key has an argument: `=` and its value, or nothing to delete it.

@@ -1,0 +1,233 @@
+//! Decides which of the values that sinks have stored under one name in Redis belong to an erased entity.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan};
+
+use super::guard::GuardTail;
+use super::stored_keys::StoredEntity;
+use super::{feast_time_fields, feast_values, guard_name, plain_values};
+
+/// A field of the hash in Feast's layout, or the end of a key in the plain one.
+pub(super) type ValueName = Vec<u8>;
+/// Returns the stamp of the erasure of a join key's name and value, if there is one.
+pub(super) type StampLookup<'a> = dyn Fn(&(String, String)) -> Option<u64> + Sync + 'a;
+
+/// What happens to the values of an entity that was not erased, if they are deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ValueRecovery {
+    /// The sink was removed, so its values are not needed.
+    Unneeded,
+    Resend,
+    /// A resend may skip the entity, because the sink has a condition or is triggered by reads.
+    Impossible,
+}
+
+impl ValueRecovery {
+    /// `current` is the sink's definition in force.
+    pub(super) fn of(current: Option<&SinkPlan>) -> Self {
+        match current.filter(|sink| sink.is_cache()) {
+            None => Self::Unneeded,
+            Some(sink) if sink.follows_log() && sink.conditions.is_empty() => Self::Resend,
+            Some(_) => Self::Impossible,
+        }
+    }
+}
+
+struct GroupMember {
+    /// What the last definition of the sink writes, beginning with its guard.
+    names: Vec<ValueName>,
+    recovery: ValueRecovery,
+}
+
+/// Whose values a sink has stored.
+enum ValueOwner {
+    Erased,
+    /// One of several entities with the same name, of which one is erased.
+    Unknown,
+    /// An entity that is not erased, or has begun after the erasure.
+    Other,
+}
+
+/// The values of erased entities under one name.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct ErasedValues<'g> {
+    pub(super) names: BTreeSet<&'g ValueName>,
+    /// The guards that must not change until the deletion.
+    pub(super) guards: Vec<&'g ValueName>,
+    /// Whether some of the values are known to be those of an erased entity.
+    pub(super) is_certain: bool,
+    /// The sinks whose values may be those of another entity, and must be sent again.
+    pub(super) resends: Vec<&'g str>,
+    /// The sinks whose values may be those of an erased entity, but stay, because they could not be sent again.
+    pub(super) spared: Vec<&'g str>,
+}
+
+/// Sinks that may have written the same entities to the same place, and so may share keys or fields.
+pub(super) struct SinkGroup<'p> {
+    project: &'p str,
+    pub(super) to: RedisDestination,
+    key_names: Vec<&'p str>,
+    sinks: BTreeMap<&'p str, GroupMember>,
+    /// What earlier definitions of these sinks wrote besides.
+    former_names: BTreeSet<ValueName>,
+}
+
+impl<'p> SinkGroup<'p> {
+    pub(super) fn new(project: &'p str, to: RedisDestination, key_names: Vec<&'p str>) -> Self {
+        Self { project, to, key_names, sinks: BTreeMap::new(), former_names: BTreeSet::new() }
+    }
+
+    /// Adds the next definition of a sink.
+    pub(super) fn add(&mut self, sink: &'p SinkPlan, recovery: ValueRecovery) {
+        let mut names = vec![guard_name(sink).into_bytes()];
+        match self.to.layout {
+            RedisLayout::Plain => names.extend(plain_values(sink).map(|(name, _)| name.into_bytes())),
+            RedisLayout::Feast => {
+                names.extend(feast_time_fields(sink).map(String::into_bytes));
+                names.extend(feast_values(sink).map(|(field, _)| field.to_vec()));
+            }
+        }
+        if let Some(earlier) = self.sinks.get(sink.name.as_str()) {
+            self.former_names.extend(earlier.names.iter().filter(|name| !names.contains(name)).cloned());
+        }
+        self.sinks.insert(&sink.name, GroupMember { names, recovery });
+    }
+
+    pub(super) fn place(&self) -> String {
+        format!("Redis `{}`, entities of {}", self.to.connection, self.key_names.join(" and "))
+    }
+
+    pub(super) fn entity_of(&self, key: &[u8]) -> Option<StoredEntity> {
+        match self.to.layout {
+            RedisLayout::Plain => {
+                self.sinks.values().find_map(|sink| StoredEntity::of_guard(key, &sink.names[0], &self.key_names))
+            }
+            RedisLayout::Feast => StoredEntity::of_hash(key, self.project, &self.key_names),
+        }
+    }
+
+    /// All names under which these sinks may have stored a value of an entity.
+    pub(super) fn names(&self) -> impl Iterator<Item = &ValueName> {
+        self.sinks.values().flat_map(|sink| &sink.names).chain(&self.former_names)
+    }
+
+    /// `stored` has the values that exist, of those in [`Self::names`].
+    pub(super) fn erased_values(
+        &self,
+        entity: &StoredEntity,
+        stored: &BTreeMap<&ValueName, Vec<u8>>,
+        stamp_of: &StampLookup<'_>,
+    ) -> ErasedValues<'_> {
+        let mut erased = ErasedValues { names: self.former_names.iter().collect(), ..ErasedValues::default() };
+        let mut kept = BTreeSet::new();
+        let mut certain = BTreeSet::new();
+        if entity.join_keys.iter().any(|key| stamp_of(key).is_some()) {
+            certain.extend(&self.former_names);
+        }
+
+        for (name, sink) in &self.sinks {
+            let guard = stored.get(&sink.names[0]);
+            match (self.owner(entity, guard.and_then(|guard| GuardTail::parse(guard)), stamp_of), sink.recovery) {
+                (ValueOwner::Erased, _) => certain.extend(&sink.names),
+                // The sink has not written here, but its values must stay if it does so before the deletion.
+                (ValueOwner::Unknown, _) if guard.is_none() => {
+                    erased.guards.push(&sink.names[0]);
+                    continue;
+                }
+                (ValueOwner::Unknown, ValueRecovery::Unneeded) => {}
+                (ValueOwner::Unknown, ValueRecovery::Resend) => erased.resends.push(name),
+                (owner @ (ValueOwner::Unknown | ValueOwner::Other), _) => {
+                    erased.spared.extend(matches!(owner, ValueOwner::Unknown).then_some(name));
+                    kept.extend(&sink.names);
+                    continue;
+                }
+            }
+            erased.names.extend(&sink.names);
+            erased.guards.push(&sink.names[0]);
+        }
+
+        // Sinks can share a name, which stays if one of them needs it.
+        erased.names.retain(|name| stored.contains_key(name) && !kept.contains(name));
+        erased.is_certain = !erased.names.is_disjoint(&certain);
+        erased
+    }
+
+    fn owner(&self, entity: &StoredEntity, tail: Option<GuardTail>, stamp_of: &StampLookup<'_>) -> ValueOwner {
+        let Some(tail) = tail else {
+            let is_erased = entity.join_keys.iter().any(|key| stamp_of(key).is_some());
+            return if is_erased { ValueOwner::Erased } else { ValueOwner::Unknown };
+        };
+
+        let join_keys = match &tail.key {
+            Some(key) => self.key_names.iter().map(|name| (*name).to_owned()).zip(key::parts(key)).collect(),
+            None => entity.join_keys.clone(),
+        };
+        match join_keys.iter().filter_map(stamp_of).any(|stamp| stamp > tail.stamp) {
+            true => ValueOwner::Erased,
+            false => ValueOwner::Other,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STAMP: u64 = 50;
+
+    /// The guard of the visit with these parts, whose name in Redis is `x:y:z`.
+    fn guard(stamp: u64, parts: [&str; 2]) -> String {
+        let mut key = Vec::new();
+        key::encode(parts, &mut key);
+        format!("ab:1:1:{}", GuardTail { stamp, key: Some(key) })
+    }
+
+    /// Erases the user `x`. Each sink writes the value `shared`, and has the given guard.
+    fn erase(sinks: &[(&'static str, ValueRecovery, Option<String>)]) -> String {
+        let to = RedisDestination {
+            connection: "cache".to_owned(),
+            layout: RedisLayout::Plain,
+            ttl: None,
+            entity_types: BTreeMap::new(),
+        };
+        let mut group = SinkGroup::new("shop", to, vec!["user", "ip"]);
+        let mut values = BTreeMap::from([(b"shared".to_vec(), b"1".to_vec())]);
+        for (name, recovery, guard) in sinks {
+            let names = vec![name.as_bytes().to_vec(), b"shared".to_vec()];
+            values.extend(guard.clone().map(|guard| (names[0].clone(), guard.into_bytes())));
+            group.sinks.insert(name, GroupMember { names, recovery: *recovery });
+        }
+
+        let entity = group.entity_of(b"x:y:z:a").unwrap();
+        let stored = values.iter().map(|(name, value)| (name, value.clone())).collect();
+        let erased = group.erased_values(&entity, &stored, &|(_, value)| (value == "x").then_some(STAMP));
+        let names = Vec::from_iter(erased.names.iter().map(|name| String::from_utf8_lossy(name)));
+        format!("{names:?} {} {:?} {:?}", erased.is_certain, erased.resends, erased.spared).replace('"', "")
+    }
+
+    #[test]
+    fn guard_tells_entities_of_one_name_apart() {
+        let erase_one = |guard| erase(&[("a", ValueRecovery::Impossible, Some(guard))]);
+        assert_eq!(erase_one(guard(STAMP - 1, ["x", "y:z"])), "[a, shared] true [] []");
+        assert_eq!(erase_one(guard(STAMP, ["x", "y:z"])), "[] false [] []");
+        assert_eq!(erase_one(guard(0, ["x:y", "z"])), "[] false [] []");
+    }
+
+    #[test]
+    fn values_of_an_unknown_entity_are_deleted_only_if_they_can_be_restored() {
+        let erase_one = |recovery| erase(&[("a", recovery, Some("ab:1:1".to_owned()))]);
+        assert_eq!(erase_one(ValueRecovery::Unneeded), "[a, shared] false [] []");
+        assert_eq!(erase_one(ValueRecovery::Resend), "[a, shared] false [a] []");
+        assert_eq!(erase_one(ValueRecovery::Impossible), "[] false [] [a]");
+    }
+
+    #[test]
+    fn shared_value_stays_only_for_a_sink_that_has_written_it() {
+        let erased = ("a", ValueRecovery::Resend, Some(guard(0, ["x", "y:z"])));
+        let later = ("b", ValueRecovery::Impossible, Some(guard(STAMP, ["x", "y:z"])));
+        assert_eq!(erase(&[erased.clone(), later]), "[a] true [] []");
+        assert_eq!(erase(&[erased, ("b", ValueRecovery::Impossible, None)]), "[a, shared] true [] []");
+    }
+}

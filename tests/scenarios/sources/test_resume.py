@@ -241,8 +241,14 @@ def test_added_partition_starts_at_its_earliest_record_below_level_5(servers, ka
     for _ in range(2):
         node.start().ready()
         until("the other click counts", lambda: read(node, "clicked", user="u1") == 1)
+        assert "first 1 records of the added partition 2" in node.command("status").stdout
         node.kill()
-    assert "lack the first records of an added partition" in node.log()
+
+    node.start().ready().command("upgrade")
+    [warning] = node.status()["warnings"]
+    assert "--replace clicks --allow-gap" in warning
+    node.command("apply", shop.file, "--replace", "clicks", "--allow-gap", *WAIT)
+    assert is_partial(node, "clicked") and not node.status()["warnings"]
 
 
 @pytest.mark.parametrize("flaw", ["has fewer partitions", "has deleted the copy"])

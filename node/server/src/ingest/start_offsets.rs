@@ -11,6 +11,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
 use crate::state::plans::PlanRegistry;
+use crate::state::progress::IngestProgress;
 
 #[derive(Clone, Debug)]
 pub struct StartOffsets(Arc<dyn ObjectStore>);
@@ -35,22 +36,9 @@ impl StartOffsets {
         partition: PartitionId,
         earliest: Offset,
     ) -> Result<Offset, RecordError> {
-        let source = partition.source();
-        let is_added = PartitionId::of(source, 0).is_some_and(|first| plans.start_offset(first).is_some());
-        let has_topic = plans.latest().source(source).is_some_and(|source| !source.has_segments());
-        if !is_added || !has_topic {
-            return self.get_or_record(partition, earliest).await;
-        }
-        if plans.format_level() >= FormatLevel::SOURCE_CHANGES {
-            return self.get_or_record(partition, 0).await;
-        }
-
-        // At this level, a halted partition could never be resumed.
-        let begin = self.get_or_record(partition, earliest).await?;
-        if begin > 0 {
-            tracing::warn!(%partition, records = begin, "the features lack the first records of an added partition");
-        }
-        Ok(begin)
+        // Below this level, a halted partition could never be resumed. `skipped_records` reports the loss instead.
+        let must_halt = plans.format_level() >= FormatLevel::SOURCE_CHANGES && is_added_to_topic(plans, partition);
+        self.get_or_record(partition, if must_halt { 0 } else { earliest }).await
     }
 
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
@@ -58,6 +46,33 @@ impl StartOffsets {
         let record = PartitionStart { partition, begin: earliest };
         get_or_create(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
     }
+}
+
+/// Whether the partition was added to a topic that the cluster was reading already.
+fn is_added_to_topic(plans: &PlanRegistry, partition: PartitionId) -> bool {
+    let source = partition.source();
+    let has_topic = plans.latest().source(source).is_some_and(|source| !source.has_segments());
+    let was_read = PartitionId::of(source, 0).is_some_and(|first| plans.start_offset(first).is_some());
+    has_topic && was_read && plans.start_offset(partition).is_none()
+}
+
+/// A warning for each added partition that starts after its first records, because retention had deleted them.
+pub(crate) fn skipped_records(plans: &PlanRegistry, progress: &IngestProgress) -> Vec<String> {
+    let plan = plans.latest();
+    let mut warnings = Vec::new();
+    for (id, source) in plan.sources.followed() {
+        for partition in progress.partitions_of(id) {
+            let skipped = progress.start_offset(partition);
+            if skipped > 0 && is_added_to_topic(plans, partition) {
+                let name = &source.name;
+                let number = partition.number();
+                warnings.push(format!(
+                    "values of source `{name}` can lack events without a flag, because Kafka deleted the first {skipped} records of the added partition {number} before a node found it; to flag them, run `featuregrid upgrade`, then `featuregrid apply FILE --replace {name} --allow-gap`"
+                ));
+            }
+        }
+    }
+    warnings
 }
 
 #[cfg(test)]

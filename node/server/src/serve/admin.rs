@@ -39,6 +39,7 @@ use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
 use crate::ingest::dead_letters::DeadLetter;
 use crate::ingest::dead_letters::erasure::DeadLetterEraser;
+use crate::ingest::start_offsets::skipped_records;
 use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;
@@ -67,6 +68,7 @@ impl AdminService {
     fn warnings(&self, plan: &Plan, copies: &BTreeMap<SourceId, PartitionCopies>) -> Vec<String> {
         let mut warnings = self.node.warnings.clone();
         warnings.extend(copies.iter().filter_map(|(source, copies)| Some(copies.warning(plan.source(*source)?))));
+        warnings.extend(skipped_records(&self.node.plans, &self.node.progress));
         if let Some(access) = &self.access {
             warnings.extend(access.unshared_places(&self.node.plans.places()));
         }

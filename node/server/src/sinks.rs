@@ -147,11 +147,6 @@ impl NodeSinks {
         self.statuses()
     }
 
-    /// Whether this node has the settings of a connection, which tables use too.
-    pub(crate) fn has_connection(&self, name: &str) -> bool {
-        self.context.settings.connections.contains_key(name)
-    }
-
     /// Creates an evaluator for a sink. Returns `None` if the definitions in force have no such sink.
     #[must_use]
     pub fn evaluator(&self, name: &str) -> Option<SinkEvaluator> {

@@ -46,7 +46,7 @@ use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
 use super::response::{ReplyLayout, ReplyOptions};
 use super::rights::{CallerRights, RecordRights};
-use super::service::read_status;
+use super::service::{read_status, stalled_load};
 use crate::joins::{ReadConditions, ViewGroup};
 use crate::node::Node;
 use crate::routing::ReadError;
@@ -284,7 +284,8 @@ async fn read_before_and_after(
         deadline,
         ticket: None,
     };
-    let answers = conditions.read(&read, &groups, &sent_in_read_order).await.map_err(read_failure_status)?;
+    let failed = |error| stalled_load(node, caller, &error).unwrap_or_else(|| read_failure_status(error));
+    let answers = conditions.read(&read, &groups, &sent_in_read_order).await.map_err(failed)?;
     let (selections, columns) = answers.columns();
     if selections.is_empty() {
         // There is nothing to read, but the event must still be visible before the reply is sent.

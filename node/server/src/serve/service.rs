@@ -8,6 +8,8 @@ use axum::http::{HeaderMap, HeaderName};
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_admission::ReadRefusal;
 use featuregrid_base::clock;
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
+use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_grid_server::FeatureGrid;
@@ -146,23 +148,23 @@ pub(super) fn read_status(error: ReadError) -> Status {
     }
 }
 
-/// Says why a table will never be loaded, if this node lacks its connection.
-fn missing_connection(node: &Node, table: &str) -> Option<String> {
-    let plan = node.router.plan();
-    let connection = &plan.sources[plan.sources.id_of(table)?].files()?.connection;
-    (!node.sinks.has_connection(connection)).then(|| {
-        format!(
-            "table `{table}` is not loaded, because this node has no connection `{connection}`; set connections.{connection}.url and restart it"
-        )
-    })
+/// Tells why the first load of the table in `error` does not advance, if this node runs its loader.
+pub(super) fn stalled_load(node: &Node, caller: &CallerIdentity, error: &ReadError) -> Option<Status> {
+    let ReadError::Loading { table, .. } = error else { return None };
+    if !CallerRights::new(caller, &node.router.plan(), SEEING).covers(ObjectKind::View, table) {
+        return None;
+    }
+
+    let loader = node.tables.statuses().into_iter().find(|loader| loader.table == *table)?;
+    let (_, reason) = loader.state();
+    let why = reason.text_for(QuotationPolicy::Hide);
+    (!why.is_empty()).then(|| Status::unavailable(format!("table `{table}` is not loaded yet: {why}")))
 }
 
-/// Like [`read_status`], and adds the reason if a partition is halted or a connection is missing.
+/// Like [`read_status`], and adds the reason if a partition is halted or a table cannot be loaded.
 pub(super) fn read_status_with_halt(node: &Node, caller: &CallerIdentity, error: ReadError) -> Status {
-    if let ReadError::Loading { table, .. } = &error
-        && let Some(why) = missing_connection(node, table)
-    {
-        return Status::unavailable(why);
+    if let Some(status) = stalled_load(node, caller, &error) {
+        return status;
     }
 
     let has_own_cause = matches!(error, ReadError::UnreadableSource { .. });

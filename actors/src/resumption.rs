@@ -164,6 +164,13 @@ impl ReadPartition {
         furthest.last.is_none() && furthest.counters.records == 0 && furthest.max == Timestamp::MIN
     }
 
+    /// Whether the partition has moved to the very beginning of a new topic, and has read nothing there.
+    #[must_use]
+    pub fn is_quiet_since_move(&self) -> bool {
+        let has_moved = self.binding.from < self.binding.first;
+        has_moved && self.binding.kafka_offset(self.limit.max(self.furthest().next)) == 0
+    }
+
     /// Every range skips to `next`.
     fn skip_to(&self, next: Offset) -> Continuation {
         let mut counts: BTreeMap<Offset, usize> = BTreeMap::new();

@@ -170,3 +170,15 @@ fn mirror_that_is_behind_is_no_successor() {
     assert_eq!(decide_source(&[(0, partition(0..99))].into()), Err((0, ResumeRefusal::OlderEvents)));
     assert_eq!(with_second(100..120).unwrap()[&1].basis, ResumeBasis::Successor);
 }
+
+#[test]
+fn partition_is_quiet_until_it_reads_the_topic_to_which_it_has_moved() {
+    let moved = |next, shift| {
+        let binding = PartitionBinding { from: 10, first: 11, shift, foreign_before: 11 };
+        ReadPartition { binding, ..read(&[next], next) }
+    };
+    assert!(moved(10, 11).is_quiet_since_move() && moved(11, 11).is_quiet_since_move());
+    assert!(!moved(12, 11).is_quiet_since_move(), "it has read a record");
+    assert!(!moved(10, 5).is_quiet_since_move(), "it has skipped the first records of the topic");
+    assert!(!read(&[0], 0).is_quiet_since_move(), "it has not moved");
+}

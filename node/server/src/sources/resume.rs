@@ -194,12 +194,6 @@ impl ResumedSource {
     }
 }
 
-/// Whether the partition has moved to the very beginning of a new topic, and has read nothing there.
-fn is_quiet_since_move(read: &ReadPartition) -> bool {
-    let binding = read.binding;
-    binding.from < binding.first && binding.kafka_offset(read.limit.max(read.furthest().next)) == 0
-}
-
 /// What the brokers show of the topic that a source has read until its stop.
 enum OldTopic {
     /// The topic has nothing after the stop.
@@ -243,7 +237,7 @@ impl SourceSearch {
                 StartChoice::Offsets(offsets) => offsets.get(&partition.number()).copied(),
             };
             let is_complete =
-                options.is_complete || *is_mirrored || (options.trusts_mirror && is_quiet_since_move(read));
+                options.is_complete || *is_mirrored || (options.trusts_mirror && read.is_quiet_since_move());
             inputs.insert(partition.number(), (read.clone(), found, ResumeChoice { at, is_complete }));
         }
 

@@ -86,12 +86,7 @@ impl<'a> TopicSearch<'a> {
 
     /// The log timestamp of the first record from `offset` on.
     pub(super) fn time_at(&self, partition: PartitionId, offset: Offset) -> Result<Option<Timestamp>, ClassifiedError> {
-        let mut time = None;
-        self.read(partition, offset, Offset::MAX, &mut |record| {
-            time = Some(record.log_timestamp);
-            Ok(false)
-        })?;
-        Ok(time)
+        self.find_first(partition, offset, |record| Some(record.log_timestamp))
     }
 
     /// Whether this mirror has the first record that `original` has from `offset` on, or can still get it. That is for
@@ -103,23 +98,27 @@ impl<'a> TopicSearch<'a> {
         offset: Offset,
     ) -> Result<bool, ClassifiedError> {
         let offset = offset.max(original.log.bounds(in_topic(partition))?.earliest);
-        let Some(first) = original.fingerprint_at(partition, offset)? else { return Ok(true) };
+        let Some(first) = original.find_first(partition, offset, fingerprint)? else { return Ok(true) };
         if partition.number() as usize >= self.partition_count()? {
             return Ok(false);
         }
         let earliest = self.log.bounds(in_topic(partition))?.earliest;
-        Ok(earliest == 0 || self.fingerprint_at(partition, earliest)?.is_some_and(|copy| first.is_copied_by(copy)))
+        if earliest == 0 {
+            return Ok(true);
+        }
+        Ok(self.find_first(partition, earliest, fingerprint)?.is_some_and(|copy| first.is_copied_by(copy)))
     }
 
-    /// The fingerprint of the first record from `offset` on.
-    fn fingerprint_at(
+    /// The first value that `extract` returns for a record from `offset` on.
+    fn find_first<T>(
         &self,
         partition: PartitionId,
         offset: Offset,
-    ) -> Result<Option<RecordFingerprint>, ClassifiedError> {
+        extract: impl Fn(&RawRecord<'_>) -> Option<T>,
+    ) -> Result<Option<T>, ClassifiedError> {
         let mut first = None;
         self.read(partition, offset, Offset::MAX, &mut |record| {
-            first = fingerprint(record);
+            first = extract(record);
             Ok(first.is_none())
         })?;
         Ok(first)

@@ -10,6 +10,7 @@ from servers import WAIT, free_address, until
 from two_topics import HISTORY, erase
 
 COUNT = {"count": True, "window": "1d"}
+NUMBERED = {"features": ["users"], "redis": {"connection": "cache", "entity_types": {"user": "int64"}}}
 ALL_KEYS = """local found = {}
 for _, key in ipairs(redis.call('KEYS', '*')) do found[#found + 1] = string.gsub(key, '%c+', '/') end
 return found"""
@@ -92,8 +93,7 @@ def test_values_that_were_written_through_another_connection_leave_redis(servers
 
 
 def test_text_key_that_is_written_as_an_integer_leaves_redis(servers, redis):
-    numbered = {"features": ["users"], "redis": {"connection": "cache", "entity_types": {"user": "int64"}}}
-    node = start(servers, redis, shop("feast", users=numbered))
+    node = start(servers, redis, shop("feast", users=NUMBERED))
     pay(node, "007", "8")
     until("it has sent", lambda: sink(node, "users")["sent"] == 2)
     assert verify(node, "007")["found"] and not any(verify(node, "7").values())
@@ -169,6 +169,60 @@ def test_ambiguous_key_from_before_the_upgrade_is_sent_again_or_reported(servers
     else:
         until("only the other is left", lambda: keys(redis) == [key for key in before if key.startswith("ann:2:")])
         node.command("erase", "verify", "user=ann")
+
+
+def test_entities_that_overwrite_each_other_are_reported(servers, redis):
+    node = start(servers, redis, shop("feast", users=NUMBERED))
+    pay(node, "007", "007", "8")
+    until("it has sent", lambda: sink(node, "users")["sent"] == 3)
+    assert "overwrite each other" not in node.command("status").stdout
+    pay(node, "7")
+    until("it is reported", lambda: "overwrite each other" in node.command("status").stdout)
+
+
+def test_other_spelling_from_before_the_upgrade_is_sent_again(servers, redis):
+    node = start(servers, redis, shop("feast", users=NUMBERED).replace('"version": 2, ', ""), level=4)
+    pay(node, "010")
+    until("it has sent", lambda: sink(node, "users")["sent"])
+    node.command("upgrade")
+    erase(node, "10")
+    until("it is back", lambda: verify(node, "010")["found"])
+
+
+@pytest.mark.parametrize("first", ["removed", "plain", "conditional"])
+def test_value_that_two_sinks_have_written_for_different_entities_is_deleted_or_reported(servers, redis, first):
+    condition = {"where": "event.amount > 5"} if first == "conditional" else {}
+    sinks = {"first": {"features": ["visits"]} | condition}
+    node = start(servers, redis, shop("plain", **sinks))
+    pay(node, "ann:2", "ann:2", ip="x", amount=9)
+    until("it has sent", lambda: sink(node, "first")["sent"] == 2)
+    sinks = ({} if first == "removed" else sinks) | {"second": ["visits"]}
+    node.command("apply", servers.write("later.yaml", shop("plain", **sinks)), *WAIT)
+    pay(node, "ann", ip="2:x")
+    until("it is overwritten", lambda: redis("GET", "ann:2:x:visits") == "1")
+
+    erase(node, "ann")
+    if first == "conditional":
+        assert '"ann:2:x"' in verify(node, "ann")["problems"][0]
+        redis("DEL", *keys(redis))
+    elif first == "removed":
+        assert keys(redis) == []
+    else:
+        # Both entities had a guard of this sink, and the erased one wrote last.
+        assert redis("GET", "ann:2:x:visits") != "1" and "overwrite each other" in node.command("status").stdout
+    node.command("erase", "verify", "user=ann")
+
+
+def test_value_of_another_entity_type_with_the_same_plain_key_is_sent_again(servers, redis):
+    node = start(
+        servers, redis, shop("plain", users=["users:n"], visits=["visits"]).replace('"visits": {"c', '"n": {"c')
+    )
+    pay(node, "q:r")
+    pay(node, "q", "q", ip="r")
+    until("both have sent", lambda: all(sink(node, name)["sent"] == 3 for name in ("users", "visits")))
+    erase(node, "q:r")
+    until("the visit has its value", lambda: redis("GET", "q:r:n") == "2")
+    assert "q:r:_fg:users" not in keys(redis)
 
 
 def test_redis_is_left_alone_below_level_5(servers, redis):

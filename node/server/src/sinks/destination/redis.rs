@@ -42,6 +42,10 @@ const IN_FLIGHT: usize = 256;
 const TAKEN_OVER_MAX: usize = 4096;
 /// How long the status shows another writer after it was last noticed.
 const RIVAL_LIFETIME: Span = Span::seconds(60);
+/// How long it shows that two entities have the same key.
+const COLLISION_LIFETIME: Span = Span::seconds(3600);
+/// The script's reply after it has replaced the values of another entity.
+const COLLIDED: &str = "=";
 static WRITE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redis/write.lua")));
 
 #[derive(Default)]
@@ -51,6 +55,7 @@ pub(super) struct RedisSink {
     /// Some entities whose guards this node has replaced. If it must replace one again, the other writer still runs.
     taken_over: parking_lot::Mutex<BTreeSet<KeyHash>>,
     rival: OnceLock<ObstacleReporter>,
+    collision: OnceLock<ObstacleReporter>,
 }
 
 impl RedisSink {
@@ -98,18 +103,35 @@ impl RedisSink {
         at: usize,
     ) -> DeliveryOutcome {
         let Some(guard) = write(&mut connection, context, to, batch, at, "").await? else { return Ok(()) };
+        if guard == COLLIDED {
+            self.note_collision(&batch.sink.name);
+            return Ok(());
+        }
         // A replayed dead letter is older than what the entity has got since.
         if batch.ungranted.contains(&at) {
             return Err(SinkError::Ignored);
         }
 
         // `write` fails if the node has lost the range.
-        let refusing_guard = write(&mut connection, context, to, batch, at, &guard).await?;
+        let reply = write(&mut connection, context, to, batch, at, &guard).await?;
+        if reply.as_deref() == Some(COLLIDED) {
+            self.note_collision(&batch.sink.name);
+            return Ok(());
+        }
         self.note_takeover(&batch.sink.name, &batch.records[at].key);
-        match refusing_guard {
+        match reply {
             Some(_) => Err(unavailable(format!("connection `{}`: another writer has a later version", to.connection))),
             None => Ok(()),
         }
+    }
+
+    fn note_collision(&self, sink: &str) {
+        let obstacle = self.collision.get_or_init(|| ObstacleReporter::new(ObstacleCause::Sink));
+        obstacle.report(
+            format!("sink `{sink}`: two entities have the same key in Redis, and overwrite each other's values"),
+            "spell integer keys in one way, such as 7 and not 007, or use Feast's layout without `entity_types`",
+        );
+        obstacle.expire_after(COLLISION_LIFETIME);
     }
 
     fn note_takeover(&self, sink: &str, key: &[u8]) {
@@ -131,7 +153,7 @@ impl RedisSink {
     }
 }
 
-/// Runs the script, which may replace the guard `replaced`. Returns the guard that has refused the write, if any.
+/// Runs the script, which may replace the guard `replaced`. Returns a guard that has refused it, or [`COLLIDED`].
 async fn write(
     connection: &mut Connection,
     context: &SinkContext,

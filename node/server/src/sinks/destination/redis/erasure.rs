@@ -105,17 +105,18 @@ impl NodeSinks {
         let mut seen = BTreeSet::new();
         let mut spared = BTreeSet::new();
         while let Some(FoundEntity { entity, erased, .. }) = scan.next_entity().await? {
+            spared.extend(erased.spared.iter().map(|sink| (*sink, entity.name.escape_ascii().to_string())));
             let count = u64::from(!erased.names.is_empty() && seen.insert(entity.name));
             match erased.is_certain {
                 true => findings.add_found(group.place(), count),
                 false => findings.add_mentions(group.place(), count),
             }
-            spared.extend(erased.spared);
         }
 
-        findings.problems.extend(spared.into_iter().map(|sink| {
+        let what = if group.to.layout == RedisLayout::Plain { "the keys that begin with" } else { "the hash" };
+        findings.problems.extend(spared.into_iter().map(|(sink, name)| {
             format!(
-                "{}: before the upgrade, sink `{sink}` wrote a key that may be of this entity or of another one; an erasure keeps it, because the sink could not restore the other, so check it and delete it by hand",
+                "{}: values of sink `{sink}` may be of this entity or of another one with the same key in Redis; an erasure keeps them, because the sink could not restore the other, so check {what} \"{name}\", and delete the values and the guards `_fg:` by hand",
                 group.place()
             )
         }));
@@ -132,24 +133,32 @@ impl NodeSinks {
         let in_use = BTreeSet::from_iter(redis_sinks(latest).map(|(_, to)| &to.connection));
         let is_cluster = |name: &String| self.context.settings.connections.get(name).is_some_and(|it| it.is_cluster);
 
-        let mut groups = BTreeMap::new();
         let mut previous: BTreeMap<&str, &SinkPlan> = BTreeMap::new();
-        for (sink, to) in history.plans().iter().flat_map(|plan| redis_sinks(plan)) {
-            // Most control entries change no sink, and share its plan with the entry before.
-            let is_unchanged = previous.insert(&sink.name, sink).is_some_and(|it| std::ptr::eq(it, sink) || it == sink);
-            if is_unchanged || !key_names(sink).any(|name| join_keys.contains(name)) {
-                continue;
-            }
+        let mut definitions = Vec::from_iter(history.plans().iter().flat_map(|plan| redis_sinks(plan)));
+        // Most control entries change no sink, and share its plan with the entry before.
+        definitions.retain(|&(sink, _)| {
+            !previous.insert(&sink.name, sink).is_some_and(|before| std::ptr::eq(before, sink) || before == sink)
+        });
 
+        let mut groups = BTreeMap::new();
+        for &(sink, to) in definitions.iter().filter(|(sink, _)| key_names(sink).any(|name| join_keys.contains(name))) {
             let key_names = Vec::from_iter(key_names(sink));
             let is_plain = to.layout == RedisLayout::Plain;
-            let recovery = ValueRecovery::of(latest.sink(&sink.name).map(|current| &**current));
             for &connection in in_use.iter().filter(|name| !(is_plain && is_cluster(name))) {
-                let new_group = || {
+                groups.entry((connection, is_plain, key_names.clone())).or_insert_with(|| {
                     let to = RedisDestination { connection: connection.clone(), ..to.clone() };
                     SinkGroup::new(&latest.project, to, key_names.clone())
-                };
-                groups.entry((connection, is_plain, key_names.clone())).or_insert_with(new_group).add(sink, recovery);
+                });
+            }
+        }
+
+        for ((_, _, names), group) in &mut groups {
+            let layout = group.to.layout;
+            for &(sink, _) in definitions.iter().filter(|(_, to)| to.layout == layout) {
+                // A plain key does not tell the type of its entity, so all sinks of that layout may share it.
+                if layout == RedisLayout::Plain || key_names(sink).eq(names.iter().copied()) {
+                    group.add(sink, ValueRecovery::of(latest.sink(&sink.name).map(|current| &**current)));
+                }
             }
         }
         groups.into_values().collect()

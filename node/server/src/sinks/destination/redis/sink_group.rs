@@ -7,7 +7,7 @@ use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan};
 
 use super::guard::GuardTail;
 use super::stored_keys::StoredEntity;
-use super::{feast_time_fields, feast_values, guard_name, plain_values};
+use super::{feast_time_fields, feast_values, guard_name, key_names, plain_values};
 
 /// A field of the hash in Feast's layout, or the end of a key in the plain one.
 pub(super) type ValueName = Vec<u8>;
@@ -20,7 +20,7 @@ pub(super) enum ValueRecovery {
     /// The sink was removed, so its values are not needed.
     Unneeded,
     Resend,
-    /// A resend may skip the entity, because the sink has a condition or is triggered by reads.
+    /// A resend may skip the entity, because the sink has a condition.
     Impossible,
 }
 
@@ -29,7 +29,7 @@ impl ValueRecovery {
     pub(super) fn of(current: Option<&SinkPlan>) -> Self {
         match current.filter(|sink| sink.is_cache()) {
             None => Self::Unneeded,
-            Some(sink) if sink.follows_log() && sink.conditions.is_empty() => Self::Resend,
+            Some(sink) if sink.conditions.is_empty() => Self::Resend,
             Some(_) => Self::Impossible,
         }
     }
@@ -39,15 +39,22 @@ struct GroupMember {
     /// What the last definition of the sink writes, beginning with its guard.
     names: Vec<ValueName>,
     recovery: ValueRecovery,
+    /// The sink writes another type of entity. Only in the plain layout can that have the same name.
+    is_foreign: bool,
 }
 
 /// Whose values a sink has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ValueOwner {
     Erased,
     /// One of several entities with the same name, of which one is erased.
     Unknown,
-    /// An entity that is not erased, or has begun after the erasure.
+    /// Another entity with the same name. A value that it shares with an erased entity may be that of either.
     Other,
+    /// The sink has written the values since the erasure.
+    Later,
+    /// The sink has no guard here.
+    Nobody,
 }
 
 /// The values of erased entities under one name.
@@ -89,10 +96,15 @@ impl<'p> SinkGroup<'p> {
                 names.extend(feast_values(sink).map(|(field, _)| field.to_vec()));
             }
         }
-        if let Some(earlier) = self.sinks.get(sink.name.as_str()) {
+        let is_foreign = !key_names(sink).eq(self.key_names.iter().copied());
+        if let Some(earlier) = self.sinks.get(sink.name.as_str()).filter(|earlier| !earlier.is_foreign) {
+            // Its guards do not tell which of the two types they are for, so it counts as one of this group.
+            if is_foreign {
+                return;
+            }
             self.former_names.extend(earlier.names.iter().filter(|name| !names.contains(name)).cloned());
         }
-        self.sinks.insert(&sink.name, GroupMember { names, recovery });
+        self.sinks.insert(&sink.name, GroupMember { names, recovery, is_foreign });
     }
 
     pub(super) fn place(&self) -> String {
@@ -102,7 +114,8 @@ impl<'p> SinkGroup<'p> {
     pub(super) fn entity_of(&self, key: &[u8]) -> Option<StoredEntity> {
         match self.to.layout {
             RedisLayout::Plain => {
-                self.sinks.values().find_map(|sink| StoredEntity::of_guard(key, &sink.names[0], &self.key_names))
+                let mut own = self.sinks.values().filter(|sink| !sink.is_foreign);
+                own.find_map(|sink| StoredEntity::of_guard(key, &sink.names[0], &self.key_names))
             }
             RedisLayout::Feast => StoredEntity::of_hash(key, self.project, &self.key_names),
         }
@@ -120,53 +133,84 @@ impl<'p> SinkGroup<'p> {
         stored: &BTreeMap<&ValueName, Vec<u8>>,
         stamp_of: &StampLookup<'_>,
     ) -> ErasedValues<'_> {
-        let mut erased = ErasedValues { names: self.former_names.iter().collect(), ..ErasedValues::default() };
-        let mut kept = BTreeSet::new();
-        let mut certain = BTreeSet::new();
+        let owner_of = |sink: &GroupMember| self.owner(sink, entity, stored.get(&sink.names[0]), stamp_of);
+        let owners = Vec::from_iter(self.sinks.iter().map(|(name, sink)| (*name, sink, owner_of(sink))));
+        let names_of = |wanted: &dyn Fn(&GroupMember, ValueOwner) -> bool| {
+            let sinks = owners.iter().filter(|(_, sink, owner)| wanted(sink, *owner));
+            BTreeSet::from_iter(sinks.flat_map(|(_, sink, _)| &sink.names).filter(|name| stored.contains_key(name)))
+        };
+        let mut kept = names_of(&|_, owner| owner == ValueOwner::Later);
+        let mut certain = names_of(&|_, owner| owner == ValueOwner::Erased);
+        let has_written_erased = |sink: &GroupMember, owner| {
+            matches!(owner, ValueOwner::Erased | ValueOwner::Unknown) && stored.contains_key(&sink.names[0])
+        };
+        let suspect = &names_of(&has_written_erased) - &kept;
         if entity.join_keys.iter().any(|key| stamp_of(key).is_some()) {
             certain.extend(&self.former_names);
         }
 
-        for (name, sink) in &self.sinks {
-            let guard = stored.get(&sink.names[0]);
-            match (self.owner(entity, guard.and_then(|guard| GuardTail::parse(guard)), stamp_of), sink.recovery) {
-                (ValueOwner::Erased, _) => certain.extend(&sink.names),
-                // The sink has not written here, but its values must stay if it does so before the deletion.
-                (ValueOwner::Unknown, _) if guard.is_none() => {
-                    erased.guards.push(&sink.names[0]);
-                    continue;
-                }
-                (ValueOwner::Unknown, ValueRecovery::Unneeded) => {}
-                (ValueOwner::Unknown, ValueRecovery::Resend) => erased.resends.push(name),
-                (owner @ (ValueOwner::Unknown | ValueOwner::Other), _) => {
-                    erased.spared.extend(matches!(owner, ValueOwner::Unknown).then_some(name));
+        let mut erased = ErasedValues { names: self.former_names.iter().collect(), ..ErasedValues::default() };
+        for &(name, sink, owner) in &owners {
+            // The values must stay if any sink writes here before the deletion.
+            erased.guards.push(&sink.names[0]);
+            let is_contested = owner == ValueOwner::Other && sink.names.iter().any(|name| suspect.contains(name));
+            match (if is_contested { ValueOwner::Unknown } else { owner }, sink.recovery) {
+                (ValueOwner::Nobody, _) => {}
+                (ValueOwner::Other | ValueOwner::Later, _) => kept.extend(&sink.names),
+                (ValueOwner::Unknown, ValueRecovery::Impossible) => {
+                    erased.spared.push(name);
                     kept.extend(&sink.names);
-                    continue;
+                    // The guards of the erased entity stay too, so that a search still finds the doubtful values.
+                    kept.extend(self.sinks.values().filter(|_| is_contested).map(|sink| &sink.names[0]));
+                }
+                (ValueOwner::Unknown, ValueRecovery::Resend) => {
+                    erased.resends.push(name);
+                    erased.names.extend(&sink.names);
+                }
+                (ValueOwner::Erased | ValueOwner::Unknown, _) => {
+                    // An integer may also stand for `007`, unless the guard tells. After one resend, all guards do.
+                    let is_untold = stored.get(&sink.names[0]).is_some_and(|guard| GuardTail::parse(guard).is_none());
+                    if is_untold && sink.recovery == ValueRecovery::Resend && !entity.possible_keys.is_empty() {
+                        erased.resends.push(name);
+                    }
+                    erased.names.extend(&sink.names);
                 }
             }
-            erased.names.extend(&sink.names);
-            erased.guards.push(&sink.names[0]);
         }
 
-        // Sinks can share a name, which stays if one of them needs it.
         erased.names.retain(|name| stored.contains_key(name) && !kept.contains(name));
         erased.is_certain = !erased.names.is_disjoint(&certain);
         erased
     }
 
-    fn owner(&self, entity: &StoredEntity, tail: Option<GuardTail>, stamp_of: &StampLookup<'_>) -> ValueOwner {
-        let Some(tail) = tail else {
-            let is_erased = entity.join_keys.iter().any(|key| stamp_of(key).is_some());
-            return if is_erased { ValueOwner::Erased } else { ValueOwner::Unknown };
+    fn owner(
+        &self,
+        sink: &GroupMember,
+        entity: &StoredEntity,
+        guard: Option<&Vec<u8>>,
+        stamp_of: &StampLookup<'_>,
+    ) -> ValueOwner {
+        let Some(tail) = guard.and_then(|guard| GuardTail::parse(guard)) else {
+            let is_erased = !sink.is_foreign && entity.join_keys.iter().any(|key| stamp_of(key).is_some());
+            return match guard {
+                _ if is_erased => ValueOwner::Erased,
+                None => ValueOwner::Nobody,
+                Some(_) if sink.is_foreign => ValueOwner::Other,
+                Some(_) => ValueOwner::Unknown,
+            };
         };
 
+        let is_erased_since = |key| stamp_of(key).is_some_and(|stamp| stamp > tail.stamp);
         let join_keys = match &tail.key {
             Some(key) => self.key_names.iter().map(|name| (*name).to_owned()).zip(key::parts(key)).collect(),
             None => entity.join_keys.clone(),
         };
-        match join_keys.iter().filter_map(stamp_of).any(|stamp| stamp > tail.stamp) {
-            true => ValueOwner::Erased,
-            false => ValueOwner::Other,
+        if !sink.is_foreign && join_keys.iter().any(is_erased_since) {
+            ValueOwner::Erased
+        } else if entity.join_keys.iter().chain(&entity.possible_keys).any(is_erased_since) {
+            ValueOwner::Other
+        } else {
+            ValueOwner::Later
         }
     }
 }
@@ -197,7 +241,7 @@ mod tests {
         for (name, recovery, guard) in sinks {
             let names = vec![name.as_bytes().to_vec(), b"shared".to_vec()];
             values.extend(guard.clone().map(|guard| (names[0].clone(), guard.into_bytes())));
-            group.sinks.insert(name, GroupMember { names, recovery: *recovery });
+            group.sinks.insert(name, GroupMember { names, recovery: *recovery, is_foreign: *name == "foreign" });
         }
 
         let entity = group.entity_of(b"x:y:z:a").unwrap();
@@ -229,5 +273,16 @@ mod tests {
         let later = ("b", ValueRecovery::Impossible, Some(guard(STAMP, ["x", "y:z"])));
         assert_eq!(erase(&[erased.clone(), later]), "[a] true [] []");
         assert_eq!(erase(&[erased, ("b", ValueRecovery::Impossible, None)]), "[a, shared] true [] []");
+    }
+
+    #[test]
+    fn value_that_may_be_of_either_entity_is_sent_again_or_reported() {
+        for (other, parts) in [("b", ["x:y", "z"]), ("foreign", ["x", "y:z"])] {
+            let erased = ("a", ValueRecovery::Resend, Some(guard(0, ["x", "y:z"])));
+            let beside = |recovery| erase(&[erased.clone(), (other, recovery, Some(guard(0, parts)))]);
+            assert_eq!(beside(ValueRecovery::Unneeded), format!("[a, {other}, shared] true [] []"));
+            assert_eq!(beside(ValueRecovery::Resend), format!("[a, {other}, shared] true [{other}] []"));
+            assert_eq!(beside(ValueRecovery::Impossible), format!("[] false [] [{other}]"));
+        }
     }
 }

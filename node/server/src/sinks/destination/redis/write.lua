@@ -1,4 +1,5 @@
 -- Writes one entity, unless a later evaluation of the same cluster was written before. In that case, returns its version.
+-- Returns `=` if it has replaced the values of another entity with the same name.
 -- ARGV[1]: CLUSTER:EPOCH:SEQUENCE, and possibly a tail for erasures. ARGV[2]: time to live in milliseconds, or 0.
 -- ARGV[3]: a later version that may be replaced nevertheless, or nothing.
 -- Feast's layout: KEYS[1] is the hash, ARGV[4] the field of the guard, and fields and values follow.
@@ -16,6 +17,10 @@ local old_cluster, old_epoch, old_sequence = parse(stored)
 local is_older = cluster == old_cluster and (epoch < old_epoch or epoch == old_epoch and sequence < old_sequence)
 if is_older and stored ~= ARGV[3] then return stored end
 
+local function entity_of(guard) return string.match(guard or '', '^%x+:%d+:%d+:%d+:(.*)') end
+local entity, old_entity = entity_of(ARGV[1]), entity_of(stored)
+local reply = entity and old_entity and entity ~= old_entity and '=' or nil
+
 local ttl = tonumber(ARGV[2])
 if not is_hash then
   redis.call('SET', KEYS[1], ARGV[1])
@@ -25,7 +30,7 @@ if not is_hash then
   if ttl > 0 then
     for _, key in ipairs(KEYS) do redis.call('PEXPIRE', key, ARGV[2]) end
   end
-  return
+  return reply
 end
 
 -- Other sinks and Feast write to the same hash, and their fields must outlive this sink's.
@@ -59,3 +64,4 @@ if ttl == 0 then
 elseif hash_left >= 0 and hash_left < ttl or hash_left == -2 and not fields_expire then
   redis.call('PEXPIRE', hash, ARGV[2])
 end
+return reply

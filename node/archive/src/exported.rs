@@ -13,8 +13,9 @@ use anyhow::ensure;
 use featuregrid_actors::backfill::LackingEvents;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_files::input::list_files;
+use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryLink, HistoryStarts};
-use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -32,15 +33,23 @@ pub struct HistoryOrigin {
     complete_until: Timestamp,
     /// The offset that the files of each partition reach at least.
     ends: BTreeMap<u32, Offset>,
+    /// The partitions that were added to the topic, and had lost records before a node found them.
+    trimmed: Vec<u32>,
 }
 
 impl HistoryOrigin {
     /// `None` if the store does not tell. Must be read before the files are listed, which may still grow.
     pub fn read(store: &HistoryReader, stored_name: &str) -> anyhow::Result<Option<Self>> {
         let plan = store.served_plan()?;
-        let source = plan.and_then(|plan| plan.source(plan.sources.id_of_stored(stored_name)?));
+        let source = plan.and_then(|plan| Some((plan.sources.id_of_stored(stored_name)?, plan)));
         let mut coverage: HistoryCoverage = store.record(ObjectKey::HistoryCoverage)?.unwrap_or_default();
-        let (Some(source), Some(covered)) = (source, coverage.sources.remove(stored_name)) else { return Ok(None) };
+        let (Some((id, plan)), Some(covered)) = (source, coverage.sources.remove(stored_name)) else { return Ok(None) };
+
+        let mut trimmed = Vec::new();
+        for partition in covered.ends.keys().filter_map(|number| PartitionId::of(id, *number)) {
+            let start: Option<PartitionStart> = store.record(ObjectKey::StartOffset(partition))?;
+            trimmed.extend(start.filter(|start| start.begin > 0).map(|_| partition.number()));
+        }
 
         // A partition without a start has never had a file. Earlier releases have recorded no starts.
         let starts: Option<HistoryStarts> = store.record(ObjectKey::HistoryStarts)?;
@@ -48,7 +57,8 @@ impl HistoryOrigin {
         ends.retain(|partition, end| {
             starts.as_ref().map_or(*end > 0, |starts| starts.get(stored_name, *partition).is_some())
         });
-        Ok(covered.complete_until.map(|complete_until| Self { source: source.clone(), complete_until, ends }))
+        let source = plan.sources[id].clone();
+        Ok(covered.complete_until.map(|complete_until| Self { source, complete_until, ends, trimmed }))
     }
 }
 
@@ -102,6 +112,11 @@ impl ExportedHistory {
         let is_short = |partition, end| self.last_link(partition).is_none_or(|link| link.next < end);
         let short = origin.ends.iter().filter(|(partition, end)| is_short(**partition, **end));
         gaps.extend(short.map(|(partition, _)| self.after_last_file(*partition, lateness)));
+        for partition in &origin.trimmed {
+            let first_file = self.chains.get(partition).and_then(|chain| chain.values().next());
+            let newest = first_file.map_or(Timestamp::MAX, |file| file.to.max + lateness);
+            gaps.push(LackingEvents { oldest: Timestamp::MIN, newest });
+        }
         gaps
     }
 

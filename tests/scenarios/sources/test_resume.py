@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
@@ -232,7 +233,7 @@ def test_added_partition_that_has_lost_records_needs_a_gap(servers, kafka, absen
 
 def test_added_partition_starts_at_its_earliest_record_below_level_5(servers, kafka):
     shop = TwoTopics(servers, kafka)
-    node = shop.node(level=4)
+    node = shop.node(*HISTORY, level=4)
     node.kill()
     grow(shop.clicks, 3)
     add_click(shop.clicks, 2)
@@ -246,9 +247,15 @@ def test_added_partition_starts_at_its_earliest_record_below_level_5(servers, ka
 
     node.start().ready().command("upgrade")
     [warning] = node.status()["warnings"]
-    assert "--replace clicks --allow-gap" in warning
+    assert "--replace clicks --allow-gap" in warning and "upgrade" not in warning
+    until("the click is archived", lambda: list(shop.folder.glob("history/source=clicks/*/00002-*.parquet")))
     node.command("apply", shop.file, "--replace", "clicks", "--allow-gap", *WAIT)
     assert is_partial(node, "clicked") and not node.status()["warnings"]
+
+    # The old history lacks the lost click too.
+    history = shop.folder / "history/source=clicks"
+    node.command("import", "clicks", history, "--until", iso(time.time()), "--complete", "--allow-gap", *WAIT)
+    assert is_partial(node, "clicked")
 
 
 @pytest.mark.parametrize("flaw", ["has fewer partitions", "has deleted the copy"])

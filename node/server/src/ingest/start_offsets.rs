@@ -59,6 +59,7 @@ fn is_added_to_topic(plans: &PlanRegistry, partition: PartitionId) -> bool {
 /// A warning for each added partition that starts after its first records, because retention had deleted them.
 pub(crate) fn skipped_records(plans: &PlanRegistry, progress: &IngestProgress) -> Vec<String> {
     let plan = plans.latest();
+    let upgrade = if plans.format_level() < FormatLevel::SOURCE_CHANGES { "`featuregrid upgrade`, then " } else { "" };
     let mut warnings = Vec::new();
     for (id, source) in plan.sources.followed() {
         for partition in progress.partitions_of(id) {
@@ -67,7 +68,7 @@ pub(crate) fn skipped_records(plans: &PlanRegistry, progress: &IngestProgress) -
                 let name = &source.name;
                 let number = partition.number();
                 warnings.push(format!(
-                    "values of source `{name}` can lack events without a flag, because Kafka deleted the first {skipped} records of the added partition {number} before a node found it; to flag them, run `featuregrid upgrade`, then `featuregrid apply FILE --replace {name} --allow-gap`"
+                    "values of source `{name}` can lack events without a flag, because Kafka deleted the first {skipped} records of the added partition {number} before a node found it; to flag them, run {upgrade}`featuregrid apply FILE --replace {name} --allow-gap`"
                 ));
             }
         }

@@ -27,7 +27,7 @@ use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
-    GetStatusRequest, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
+    GetStatusRequest, GetStatusResponse, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
 };
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
@@ -113,6 +113,21 @@ impl ImportArguments {
     fn has_until(&self) -> bool {
         self.until.is_some() || !self.dry_run
     }
+
+    /// Whether the import ends just after its newest event, which is only allowed while the topic is empty.
+    fn ends_with_files(&self) -> bool {
+        self.until.is_none() && !self.dry_run
+    }
+
+    /// Without `--until`, nobody has decided that the files replace the events of the topic. So it must have none.
+    fn require_boundary(&self, status: &GetStatusResponse) -> Result<(), ClassifiedError> {
+        let mut partitions = status.partitions.iter().filter(|partition| partition.source == self.source).peekable();
+        let is_topic_empty = partitions.peek().is_some() && partitions.all(|partition| partition.log_end == 0);
+        if self.ends_with_files() && (self.append || !is_topic_empty) {
+            return Err(ClassifiedError::invalid(UNTIL_IS_MISSING));
+        }
+        Ok(())
+    }
 }
 
 /// The exit code is 0 only if reads include the events, or if a dry run found no problem.
@@ -125,7 +140,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     let PreparedFiles { prepared, declared, .. } = files;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let mut waiting = arguments.waiting;
-    let checked = call_after_backfills(&mut client, &check_request, &mut waiting.wait).await?;
+    let checked = call_after_backfills(&mut client, &arguments, &check_request, &mut waiting.wait).await?;
     if waiting.wait != arguments.waiting.wait {
         require_same_times(&arguments, &declared).await?;
     }
@@ -157,7 +172,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     report["erased"] = erased.into();
     print_warnings(about_erased(erased).as_slice());
 
-    let begun = call_after_backfills(&mut client, &request, &mut waiting.wait).await?;
+    let begun = call_after_backfills(&mut client, &arguments, &request, &mut waiting.wait).await?;
     if begun.is_in_force && *output == OutputFormat::Table {
         say!("this import is in force already");
         return Ok(ExitCode::SUCCESS);
@@ -170,12 +185,17 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 /// Calls `Import`, and repeats the call while another backfill is running. That time is taken from `wait`.
 async fn call_after_backfills(
     client: &mut AdminClient<NodeChannel>,
+    arguments: &ImportArguments,
     request: &ImportRequest,
     wait: &mut Option<Duration>,
 ) -> Result<ImportResponse, ClassifiedError> {
     let mut has_waited = false;
     loop {
         let began = Instant::now();
+        if arguments.ends_with_files() {
+            // Records may have arrived while the files were read, or during the wait.
+            arguments.require_boundary(client.get_status(GetStatusRequest {}).await?.get_ref())?;
+        }
         let status = match client.import(request.clone()).await {
             Ok(reply) => return Ok(reply.into_inner()),
             Err(status) => status,
@@ -259,11 +279,8 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
 
     // Take earlier imports from the status, because the plan lacks them if the caller has limited rights.
     let status = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner();
-    let partitions = Vec::from_iter(status.partitions.iter().filter(|partition| partition.source == arguments.source));
-    let ends_with_files = arguments.until.is_none() && !arguments.dry_run;
-    let is_topic_empty = !partitions.is_empty() && partitions.iter().all(|partition| partition.log_end == 0);
-    ensure!(!ends_with_files || (is_topic_empty && !arguments.append), ClassifiedError::invalid(UNTIL_IS_MISSING));
-    let partitions = partitions.len() as u32;
+    arguments.require_boundary(&status)?;
+    let partitions = status.partitions.iter().filter(|partition| partition.source == arguments.source).count() as u32;
     let mut earlier = status.imports;
     earlier.retain(|interval| interval.source == arguments.source);
     let from = start_of_interval(arguments, level, &earlier, until).map_err(ClassifiedError::refused)?;
@@ -271,7 +288,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let options = ImportOptions {
         from,
         until,
-        ends_with_files,
+        ends_with_files: arguments.ends_with_files(),
         skip_invalid: arguments.skip_invalid,
         memory: memory_budget(arguments.memory),
         registry: arguments.format.registry(&plan)?,

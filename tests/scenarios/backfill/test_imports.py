@@ -3,8 +3,10 @@
 import csv
 import gzip
 import json
+import os
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 
 import pyarrow as pa
@@ -169,6 +171,20 @@ def test_bad_input_is_refused_and_changes_nothing(servers):
     assert node.json("import", "payments", timeless, *seam, "--skip-invalid")[-1]["invalid"] == 1
     node.command("import", "payments", early, *seam, "--allow-gap")
     assert payments.partial(node, ["users"]) == set(LONG) - set(RECENT)
+
+
+def test_import_without_until_is_refused_if_a_record_arrives_while_it_reads(servers):
+    payments = PastPayments(servers, 300, 30)
+    node = servers.node("--definitions", payments.file({"users": view(LONG)}), "--ranges", 4).ready()
+    os.mkfifo(pipe := servers.path("events.jsonl"))
+    with ThreadPoolExecutor(1) as pool:
+        done = pool.submit(node.command, "import", "payments", pipe, check=False)
+        # The pipe opens when the command has found the topic empty.
+        with open(pipe, "w") as file:
+            node.command("push", "payments", json.dumps(payments.events[100]))
+            file.writelines(json.dumps(it) + "\n" for it in payments.events[:100] + payments.events[101:])
+        assert "--until is missing" in done.result().stderr
+    assert node.status()["control_index"] == 0
 
 
 def test_flat_rows_that_share_an_id_are_refused(servers):

@@ -84,7 +84,10 @@ impl RoundingTally {
         let line = |(field, FieldRounding { values, rounded, to_zero, digits, .. }): (&FieldPlan, &FieldRounding)| {
             let advice = match u8::try_from(*digits) {
                 // Above 12 places, an ordinary 18-digit decimal leaves few digits before the point.
-                Ok(scale @ ..=SCALE_MAX) if field.is_wide() || scale > 12 => format!("decimal(38, {scale}) holds them"),
+                // A source with `row_key` cannot have a wide one.
+                Ok(scale @ ..=SCALE_MAX) if field.is_wide() || (scale > 12 && !source.has_row_key()) => {
+                    format!("decimal(38, {scale}) holds them")
+                }
                 Ok(scale @ ..=SCALE_MAX) => format!("decimal({scale}) holds them"),
                 _ => format!("they have up to {digits} digits after the point, which no type holds"),
             };

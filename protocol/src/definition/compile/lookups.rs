@@ -270,7 +270,10 @@ impl LookupResolver<'_, '_> {
     ) -> Option<()> {
         let (_, name) = used.value.split_once('.')?;
         let not_scalar = |of: &str| {
-            let advice = "a lookup gives single values, so compute one in its view, or read this in a joined view";
+            let advice = match view.table {
+                Some(_) => "a lookup gives single values, so read this in a joined view instead",
+                None => "a lookup gives single values, so compute one in its view, or read this in a joined view",
+            };
             format!("{} is {of}; {advice}", quoted(&used.value))
         };
         let Some(result) = view.result_index(name) else {

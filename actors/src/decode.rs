@@ -51,7 +51,7 @@ pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
 pub use placeholder::is_placeholder;
 pub(crate) use project::LookupArguments;
-pub use project::{PushedField, PushedValues};
+pub use project::{EventColumn, EventColumns, PushedField, PushedValues};
 pub use record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 pub(crate) use record_decoder::DraftTimes;
 pub use record_decoder::{ChangedRow, ErasureMatcher, FileRowValues, RecordDecoder, SchemaLoader};

@@ -28,6 +28,7 @@ mod position_store;
 mod predictor;
 mod retry;
 mod runner;
+mod served_call;
 mod status;
 
 pub use self::command::{
@@ -35,7 +36,10 @@ pub use self::command::{
 };
 pub use self::dead_letters::is_erased_dead_letter;
 pub use self::engine::{SinkEngine, SinkEnvironment};
-pub use self::evaluator::{RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time};
+pub use self::evaluator::{
+    CallKind, DecisionCall, RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time,
+};
 pub use self::feed::{SinkFeed, SourcePartition, TriggerChunk};
 pub use self::pacing::HeldFrames;
+pub use self::served_call::ServedCall;
 pub use self::status::{SinkCounts, SinkStatus};

@@ -16,11 +16,13 @@
 //! - *As happened*: all events before the evaluation time, regardless of arrival. T is just before that time, so no
 //!   read is out of range or rounded.
 //!
-//! `in_memory` runs both steps for small inputs. `import_stages` tells which imported rows a served reply has seen.
+//! `event_rows` makes a spine from the events of a source. `in_memory` runs both steps for small inputs.
+//! `import_stages` tells which imported rows a served reply has seen.
 
 mod clocks;
 mod drafts;
 mod duplicates;
+mod event_rows;
 mod facts;
 mod filter;
 mod history;
@@ -35,6 +37,7 @@ mod timeline;
 
 pub use clocks::{ClockAdvance, PartitionCutoff, QueryClocks};
 pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
+pub use event_rows::{EventCollector, EventPlace, EventRows};
 pub use facts::{HistoryFacts, PartitionSpan, ViewEvents};
 pub use filter::KeyFilter;
 pub use history::{AcceptedDrafts, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};

@@ -51,6 +51,7 @@ mod sinks;
 mod tables;
 mod snapshot;
 mod sources;
+mod spine_flags;
 mod state;
 mod status;
 mod store;

@@ -1,6 +1,7 @@
 package featuregrid
 
 import (
+	"encoding/json"
 	"math"
 	"slices"
 	"time"
@@ -78,6 +79,22 @@ func (b *Batch) Token() Token {
 		merged.include(token.Offsets)
 	}
 	return merged
+}
+
+// Spine returns a JSON object for each row, from which a training set reproduces its values. Log each as a line. It has
+// the join keys, the request values, as_of, control_index and tokens. The request must have had WithSpine.
+func (b *Batch) Spine() ([]json.RawMessage, error) {
+	if len(b.reply.GetSpine()) != b.rows {
+		return nil, errorf(ErrInvalidRequest, "the reply has no spine; set WithSpine, and upgrade nodes of 0.3.0")
+	}
+	spine := make([]json.RawMessage, b.rows)
+	for row, text := range b.reply.GetSpine() {
+		if text == "null" {
+			return nil, errorf(ErrInvalidRequest, "row %d has two values for one name; a spine has one column for it", row)
+		}
+		spine[row] = json.RawMessage(text)
+	}
+	return spine, nil
 }
 
 // ControlIndex returns the version of the definitions that was used.

@@ -30,6 +30,10 @@ type PushRequest struct {
 	Request map[string]any
 	// Delete appends a tombstone for Key to a table, in place of a payload.
 	Delete bool
+	// DecisionID is the caller's id for this push in the decision log of Service.
+	DecisionID string
+	// WithSpine asks for [Batch.Spine] of Before and After, with the keys and request values from the event.
+	WithSpine bool
 }
 
 // Header is a header of a record. A nil Value is null.
@@ -166,6 +170,8 @@ func (r PushRequest) message() (*pb.PushRequest, error) {
 		Delete:  r.Delete,
 		// Without features, there is nothing for the node to confirm.
 		AllFeatures: r.AllFeatures && (len(r.Views) > 0 || r.Service != ""),
+		DecisionId:  r.DecisionID,
+		WithSpine:   r.WithSpine,
 	}
 	for _, header := range r.Headers {
 		message.Headers = append(message.Headers, &pb.Header{Name: header.Name, Value: header.Value})

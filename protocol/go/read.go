@@ -32,6 +32,10 @@ type ReadRequest struct {
 	AtLeast Token
 	// MaxStaleness makes the read wait for state that is at most this old. Zero accepts any age.
 	MaxStaleness time.Duration
+	// DecisionID is the caller's id for this read in the decision log of Service. Such a read is not hedged.
+	DecisionID string
+	// WithSpine asks for [Batch.Spine].
+	WithSpine bool
 }
 
 // Read returns the features of all rows from one call. It asks another node if one fails or takes more than 50 ms.
@@ -69,6 +73,8 @@ func (r ReadRequest) message(columns encode.Columns, known *layout) *pb.GetFeatu
 		Request:       columns.Request,
 		Packed:        true,
 		PackedVectors: true,
+		DecisionId:    r.DecisionID,
+		WithSpine:     r.WithSpine,
 	}
 	if len(columns.Keys) == 0 {
 		for range columns.Rows {

@@ -108,7 +108,8 @@ func (c *readCall) failOver(ctx context.Context, failed readResult) {
 func (c *readCall) hedge(ctx context.Context) {
 	// Later calls avoid the node, so that a frozen one does not exhaust the budget.
 	c.client.nodes.markUnresponsive(c.running[0])
-	if c.client.budget.spend() {
+	// Both nodes would log a decision, possibly with different values.
+	if c.message.DecisionId == "" && c.client.budget.spend() {
 		c.startNext(ctx)
 	}
 }

@@ -258,7 +258,7 @@ impl ClientState {
         loop {
             let began = std::time::Instant::now();
             let order = self.routes.load().order(request);
-            let result = self.send(order, encoded.clone()).await;
+            let result = self.send(order, encoded.clone(), request.decision_id.is_empty()).await;
             // Only a transport error has a `source`.
             let is_transport_error = result.as_ref().is_err_and(|status| status.source().is_some());
             let may_be_missed_ping = is_transport_error && began.elapsed() >= KEEP_ALIVE_INTERVAL;
@@ -268,8 +268,14 @@ impl ClientState {
         }
     }
 
-    /// Sends an encoded request to the nodes in order, and hedges if a node is slow.
-    async fn send(&self, mut order: Vec<String>, request: Bytes) -> Result<GetFeaturesResponse, Status> {
+    /// Sends an encoded request to the nodes in order, and hedges if a node is slow. A decision is not hedged, because
+    /// both nodes would log it.
+    async fn send(
+        &self,
+        mut order: Vec<String>,
+        request: Bytes,
+        may_hedge: bool,
+    ) -> Result<GetFeaturesResponse, Status> {
         // Each request adds a fraction of a retry to the budget.
         self.budget.lock().earn();
         self.unresponsive_nodes().order(&mut order);
@@ -285,7 +291,9 @@ impl ClientState {
                 result => Some(result),
             }
         };
-        let may_retry = |cause| self.may_retry(cause, last_error.lock().as_ref());
+        let may_retry = |cause| {
+            (may_hedge || !matches!(cause, RetryCause::Hedge)) && self.may_retry(cause, last_error.lock().as_ref())
+        };
         let result = hedged(order, &self.unresponsive_nodes, self.timeouts.hedge_after, send, may_retry).await;
         let unavailable = || Status::unavailable("no node of the cluster answers; run `featuregrid members`");
         result.unwrap_or_else(|| Err(last_error.into_inner().unwrap_or_else(unavailable)))

@@ -19,6 +19,7 @@ mod document;
 mod draft;
 mod entry;
 mod log_compiler;
+mod label;
 mod meaning;
 mod merge;
 mod metadata;

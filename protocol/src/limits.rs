@@ -111,6 +111,8 @@ pub const CATEGORIES_DECLARED_MAX: u16 = 4096;
 /// Rows stored per tile of an exact window, and allowed in the hop that contains its tail edge. A few KiB; ten times
 /// what a busy user or card produces in a hop of minutes.
 pub const EXACT_ROWS_MAX: usize = 256;
+/// The length of a caller's id in a decision log, which is enough for several UUIDs.
+pub const DECISION_ID_BYTES_MAX: usize = 128;
 /// Raw rows an entity keeps before they become tiles: enough for the usual read to be exact, few enough to scan.
 pub const RAW_ROWS_MAX: usize = 64;
 /// How far behind the newest event time rows stay raw.

@@ -437,6 +437,9 @@ pub struct ViewPlan {
     /// Set for the view of a table, which has neither features nor derived ones.
     #[serde(skip)]
     pub table: Option<TableRow>,
+    /// Whether exact windows keep any number of rows in a tile. Only set for the labels of a training set.
+    #[serde(skip)]
+    pub keeps_all_rows: bool,
 }
 
 impl ViewPlan {

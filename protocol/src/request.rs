@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 use thiserror::Error;
 
 pub use self::implied::{fill, needed_values, of_key};
-use crate::expression::ResultType;
+use crate::expression::{ResultType, ValueType};
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
 use crate::number::{NumericDomain, ParsedNumber};
 use crate::plan::{FieldKind, Plan, ReadableView, RequestValue};
@@ -387,6 +387,22 @@ impl TypedRequestValue {
     #[must_use]
     pub fn read(raw: &RawRequestValue<'_>, kind: FieldKind) -> Option<Self> {
         Self::convert(raw, kind).ok()
+    }
+
+    /// The value of a column whose declared type is `kind`.
+    #[must_use]
+    pub fn to_value(&self, kind: FieldKind) -> Value {
+        match (self, ValueType::from(kind)) {
+            (Self::Null, _) => Value::Null,
+            (Self::Bool(truth), _) => Value::Bool(*truth),
+            (Self::Number(unscaled), ValueType::Decimal(scale)) => {
+                Value::Decimal { unscaled: (*unscaled).into(), scale }
+            }
+            (Self::Number(int), _) => Value::Int((*int).into()),
+            (Self::Text(text), _) => Value::Text(text.as_ref().into()),
+            (Self::Timestamp(at), _) => Value::Timestamp(*at),
+            (Self::List(list), _) => (**list).clone(),
+        }
     }
 
     /// Converts a value to `kind`. The error is a description of the invalid value.

@@ -12,6 +12,7 @@
 //! A *slot* is the index of a raw field, and a *cell* is a field converted to the type that an expression needs. The
 //! *canonical key* is the byte encoding of an entity's join keys.
 
+mod columns;
 mod erasure;
 mod list;
 mod lookup;
@@ -31,6 +32,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
+pub use self::columns::{EventColumn, EventColumns};
 pub(super) use self::erasure::ErasureFilter;
 pub(crate) use self::lookup::LookupArguments;
 pub use self::pushed::{PushedField, PushedValues};

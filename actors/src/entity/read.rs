@@ -19,7 +19,6 @@
 
 use std::ops::Range;
 
-use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 use featuregrid_protocol::time::Timestamp;
 
 use super::merge_cache::{CACHED_TILES_MIN, MergeCache, SegmentId};
@@ -245,7 +244,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let raw = (0..self.raw_len()).filter(|index| piece.contains(&self.raw(*index).ts())).count();
         let tiles = self.tiles_before(piece.start)..self.tiles_before(piece.end);
         let tiled: u64 = tiles.map(|index| self.shape.cells.n(self.tile(index).1, self.form(), 0)).sum();
-        raw as u64 + tiled > EXACT_ROWS_MAX as u64
+        raw as u64 + tiled > self.shape.exact_rows_max as u64
     }
 
     /// The extent of the group's session, found from the times of rows and tiles. `None` for other windows.

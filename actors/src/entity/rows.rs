@@ -1,10 +1,8 @@
 //! The individual rows of a tile (the aggregate of one time slice). An exact window needs them when its edge lies
 //! inside the tile.
 //!
-//! Invariant: a tile stores all its rows up to [`EXACT_ROWS_MAX`], and none beyond. So merged tiles store the same rows
-//! as a single tile would.
-
-use featuregrid_protocol::limits::EXACT_ROWS_MAX;
+//! Invariant: a tile stores all its rows up to its shape's `exact_rows_max`, and none beyond. So merged tiles store the
+//! same rows as a single tile would.
 
 use super::heap::{RowTexts, bytes_of};
 use super::raw::RawRow;
@@ -37,7 +35,9 @@ impl Default for TileRows {
 impl TileRows {
     pub(super) fn add(&mut self, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         match self {
-            Self::Stored(stored_rows) if stored_rows.len(shape) < EXACT_ROWS_MAX => stored_rows.add(shape, row, texts),
+            Self::Stored(stored_rows) if stored_rows.len(shape) < shape.exact_rows_max => {
+                stored_rows.add(shape, row, texts)
+            }
             _ => *self = Self::TooMany,
         }
     }
@@ -46,7 +46,7 @@ impl TileRows {
     pub(super) fn join(&mut self, shape: &LadderShape, later: Self) {
         match (&mut *self, later) {
             (Self::Stored(stored_rows), Self::Stored(later))
-                if stored_rows.len(shape) + later.len(shape) <= EXACT_ROWS_MAX =>
+                if stored_rows.len(shape) + later.len(shape) <= shape.exact_rows_max =>
             {
                 stored_rows.words.reserve_exact(later.words.len());
                 stored_rows.words.extend_from_slice(&later.words);
@@ -97,23 +97,23 @@ impl StoredRows {
         let is_newer = |other: &&[u64]| RawRow::new(shape, other).order() > row.order();
         let at = len - self.words.rchunks_exact(row_words).take_while(is_newer).count();
 
-        grow(&mut self.words, row_words);
+        grow(&mut self.words, row_words, shape.exact_rows_max);
         self.words.resize((len + 1) * row_words, 0);
         self.words.copy_within(at * row_words..len * row_words, (at + 1) * row_words);
         self.words[at * row_words..][..row_words].copy_from_slice(row.words());
         if shape.text_columns > 0 {
             let texts = RowTexts::from(texts);
             self.text_bytes += bytes_of(&texts);
-            grow(&mut self.texts, 1);
+            grow(&mut self.texts, 1, shape.exact_rows_max);
             self.texts.insert(at, texts);
         }
     }
 }
 
 /// Reserves one more row of `each` items, doubling the capacity up to the row limit.
-fn grow<T>(items: &mut Vec<T>, each: usize) {
+fn grow<T>(items: &mut Vec<T>, each: usize, rows_max: usize) {
     let len = items.len() / each;
     if items.capacity() < (len + 1) * each {
-        items.reserve_exact(len.clamp(1, EXACT_ROWS_MAX - len) * each);
+        items.reserve_exact(len.clamp(1, rows_max - len) * each);
     }
 }

@@ -162,6 +162,7 @@ mod tests {
             features: Vec::new().into(),
             backfilled: None,
             table: None,
+            keeps_all_rows: false,
         }
     }
 

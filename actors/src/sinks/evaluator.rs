@@ -1,5 +1,5 @@
 //! Computes sink records from the state of a shard. `events` computes the record that an event triggers, `scan` those
-//! of all entities of a range, and `values` fills the slots of a record.
+//! of all entities of a range, `decisions` those of a call, and `values` fills the slots of a record.
 //!
 //! A *slot* is the place of one value in a record. This file fills the slots of the sink's *own views*, which are the
 //! views of its entity.
@@ -9,6 +9,7 @@
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
+mod decisions;
 mod events;
 mod scan;
 mod values;
@@ -26,6 +27,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::sinks::{SinkDeadLetter, SinkFailure, SinkPosition, SinkRecord};
 use featuregrid_protocol::time::{Span, Timestamp};
 
+pub use self::decisions::{CallKind, DecisionCall};
 pub(super) use self::events::EventTrigger;
 pub(super) use self::scan::EntityScan;
 use super::RangeGrant;

@@ -43,6 +43,7 @@ use thiserror::Error;
 
 pub use self::batch::AcceptedDrafts;
 use super::clocks::ClockAdvance;
+use super::event_rows::EventCollector;
 use super::facts::{HistoryFacts, PartitionSpan, ViewEvents};
 use super::filter::KeyFilter;
 use super::queries::{QueryScope, TrainingMode};
@@ -245,8 +246,8 @@ impl HistoryPartition {
 
     /// When a row became visible, if its record was applied at `applied_at`.
     #[inline]
-    fn visible_from(&self, row: &Row<'_>, applied_at: Timestamp) -> Timestamp {
-        if row.head.place.offset() < self.backlog_end { applied_at.min(row.head.ts) } else { applied_at }
+    fn visible_from(&self, offset: Offset, event_time: Timestamp, applied_at: Timestamp) -> Timestamp {
+        if offset < self.backlog_end { applied_at.min(event_time) } else { applied_at }
     }
 }
 
@@ -328,6 +329,8 @@ pub struct TrainingHistory {
     row_values: BTreeMap<SourceId, FileRowValues>,
     /// The number of erased records of each source.
     erased: BTreeMap<SourceId, u64>,
+    /// Set if the events become the rows of a spine. It only sees the records that are added without a draft.
+    pub collector: Option<EventCollector>,
 }
 
 impl TrainingHistory {
@@ -346,6 +349,7 @@ impl TrainingHistory {
             current_rows: BTreeMap::new(),
             row_values: BTreeMap::new(),
             erased: BTreeMap::new(),
+            collector: None,
         }
     }
 
@@ -533,6 +537,9 @@ impl TrainingHistory {
         // A record may contain several events, so track the oldest and the newest event time.
         let mut times: Option<DraftTimes> = None;
         let outcome = decode(self.row_values.entry(id.source()).or_default(), &mut partition.decoder, &mut |event| {
+            if let Some(collector) = &mut self.collector {
+                collector.inspect(id.source(), event);
+            }
             let Some(time) = event.event_time else { return };
             let seen = times.get_or_insert(DraftTimes { oldest: time, newest: time });
             *seen = DraftTimes { oldest: seen.oldest.min(time), newest: seen.newest.max(time) };
@@ -558,6 +565,11 @@ impl TrainingHistory {
             return Ok(outcome);
         }
         let applied_at = partition.next_arrival.take().unwrap_or(Timestamp::MIN).max(applied_at_or_min);
+        if let Some(collector) = &mut self.collector {
+            let arrival = times.map_or(applied_at, |times| partition.visible_from(offset, times.oldest, applied_at));
+            let counts = outcome.is_accepted() && !is_repeated && partition.decoder.erased().is_none();
+            collector.end_record(id, offset, arrival, self.retention.order, counts);
+        }
         partition.open.push(UnflushedRecord { offset, applied_at, is_repeated });
         if partition.decoder.is_full() {
             self.flush(id);
@@ -578,7 +590,7 @@ impl TrainingHistory {
                 records.next();
             }
             let Some(record) = records.peek() else { unreachable!("each row has a record") };
-            let visible_from = partition.visible_from(&row, record.applied_at);
+            let visible_from = partition.visible_from(record.offset, row.head.ts, record.applied_at);
             self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, record.is_repeated);
         }
         partition.open.clear();

@@ -25,6 +25,7 @@ use smallvec::SmallVec;
 
 use super::ResultBatch;
 use super::clocks::{PartitionCutoff, QueryClocks};
+use super::event_rows::EventPlace;
 use super::facts::HistoryFacts;
 use super::filter::KeyFilter;
 use super::history::TrainingHistoryError;
@@ -48,14 +49,26 @@ pub enum VisibilityCutoff {
     At(Timestamp),
     /// Events below these offsets, the token of a reply.
     Token(OffsetVector),
+    /// In the source of this event, the events up to it. In other sources, those that were applied by its arrival. This
+    /// cutoff also separates events with equal times in as-happened mode.
+    Event(EventPlace),
 }
 
 impl VisibilityCutoff {
+    /// The time by which the visible events were applied. `None` for a token.
+    #[must_use]
+    pub fn known_at(&self) -> Option<Timestamp> {
+        match self {
+            Self::At(time) | Self::Event(EventPlace { arrival: time, .. }) => Some(*time),
+            Self::Token(_) => None,
+        }
+    }
+
     /// What a query with this evaluation time sees of a partition.
     #[must_use]
     pub fn in_partition(&self, as_of: Timestamp, partition: PartitionId) -> PartitionCutoff {
         match self {
-            Self::At(time) => PartitionCutoff::AppliedBy(*time),
+            Self::At(time) | Self::Event(EventPlace { arrival: time, .. }) => PartitionCutoff::AppliedBy(*time),
             Self::Token(token) => token_cutoff(token, as_of, partition),
         }
     }
@@ -92,6 +105,8 @@ pub(super) enum InternedCutoff {
     At(Timestamp),
     /// Index into [`TrainingQueries::tokens`].
     Token(u32),
+    /// Index into [`TrainingQueries::events`].
+    Event(u32),
 }
 
 /// One entity of one view.
@@ -160,6 +175,12 @@ impl QueryScope {
             known_until: Timestamp::MIN,
             last_as_of: Timestamp::MIN,
         }
+    }
+
+    /// A scope in which every record must tell its arrival, unless the mode ignores arrivals.
+    #[must_use]
+    pub fn with_arrivals(known: TrainingMode) -> Self {
+        Self { has_times: known == TrainingMode::AsKnown, ..Self::new(known) }
     }
 
     /// Extends the scope by that of other queries.
@@ -241,9 +262,9 @@ impl QueryScope {
 
 /// Supplies the request values of each query and receives its result.
 pub trait QueryHandler {
-    /// The request values for the query's view; none by default.
-    fn request_values(&self, _query: usize) -> TypedRequestColumns {
-        TypedRequestColumns::default()
+    /// The request values for the view of each query. The result is empty if no query has any, which is the default.
+    fn request_values(&self, _queries: &[u32]) -> Vec<TypedRequestColumns> {
+        Vec::new()
     }
 
     fn on_results(&mut self, batch: &ResultBatch);
@@ -269,6 +290,8 @@ pub struct TrainingQueries {
     /// By view, the maximum age of a row that can affect a read; `None` if unbounded.
     reaches: Vec<Option<Span>>,
     pub(super) tokens: Vec<OffsetVector>,
+    /// The last events that queries see, each in the source of its query.
+    pub(super) events: Vec<EventPlace>,
     /// When the first load of each table became visible.
     loaded_at: BTreeMap<SourceId, Timestamp>,
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
@@ -290,6 +313,7 @@ impl TrainingQueries {
             entities: Vec::new(),
             index: HashTable::new(),
             tokens: Vec::new(),
+            events: Vec::new(),
             loaded_at: BTreeMap::new(),
             timelines: BTreeMap::new(),
             heap_bytes: 0,
@@ -307,18 +331,44 @@ impl TrainingQueries {
         self.scope.last_as_of = self.scope.last_as_of.max(as_of);
 
         let entity = self.entity(view as u16, key);
+        if let Some(time) = cutoff.known_at().filter(|_| self.scope.known == TrainingMode::AsKnown) {
+            self.scope.has_times = true;
+            self.scope.known_until = self.scope.known_until.max(time);
+        }
+
+        let sources = &self.plan.sources;
+        let source = self.plan.views[view].source;
+        let is_own = |event: &EventPlace| sources.root_source(event.partition.source()) == sources.root_source(source);
+        let mut clock = Timestamp::MIN;
         let cutoff = match (self.scope.known, cutoff) {
-            (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
-            (TrainingMode::AsKnown, VisibilityCutoff::At(time)) => {
-                self.scope.has_times = true;
-                self.scope.known_until = self.scope.known_until.max(*time);
-                InternedCutoff::At(*time)
+            (TrainingMode::AsKnown, VisibilityCutoff::Event(event)) if is_own(event) => {
+                clock = event.time;
+                self.intern_event(EventPlace { partition: event.partition.in_source(source), ..*event })
             }
+            // A read at the time of the event sees no event with that time anyway.
+            (TrainingMode::AsHappened, VisibilityCutoff::Event(event)) if is_own(event) && as_of > event.time => {
+                let partition = event.partition.in_source(source);
+                self.intern_event(EventPlace { arrival: Timestamp::MIN, partition, ..*event })
+            }
+            (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
+            (
+                TrainingMode::AsKnown,
+                VisibilityCutoff::At(time) | VisibilityCutoff::Event(EventPlace { arrival: time, .. }),
+            ) => InternedCutoff::At(*time),
             (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
                 InternedCutoff::Token(self.intern_token(view, token))
             }
         };
-        self.list.push(TrainingQuery { entity, as_of, cutoff, clock: Timestamp::MIN });
+        self.list.push(TrainingQuery { entity, as_of, cutoff, clock });
+    }
+
+    fn intern_event(&mut self, event: EventPlace) -> InternedCutoff {
+        // Consecutive queries often share an event, because one row of the training set reads several views.
+        if self.events.last() != Some(&event) {
+            self.heap_bytes += size_of::<EventPlace>();
+            self.events.push(event);
+        }
+        InternedCutoff::Event(self.events.len() as u32 - 1)
     }
 
     /// Like [`Self::push`], for a lookup. The mode must be as-happened.
@@ -391,6 +441,13 @@ impl TrainingQueries {
             match query.cutoff {
                 InternedCutoff::Nothing | InternedCutoff::ChangedBy(_) => {}
                 InternedCutoff::At(time) => clocks.push_time(number, self.view_of(query).source, time),
+                InternedCutoff::Event(_) if self.scope.known == TrainingMode::AsHappened => {}
+                // Of the events that arrived together, the query's own is the newest that it sees. `push` has already
+                // raised the clock to that event.
+                InternedCutoff::Event(index) => {
+                    let before = self.events[index as usize].arrival - Span::TICK;
+                    clocks.push_time(number, self.view_of(query).source, before);
+                }
                 InternedCutoff::Token(index) => {
                     let token = &self.tokens[index as usize];
                     let source = self.view_of(query).source;
@@ -487,7 +544,7 @@ impl TrainingQueries {
         // The last offset of a load has no record.
         let records_end = load_end.saturating_sub(1);
         match query.cutoff {
-            InternedCutoff::Nothing | InternedCutoff::ChangedBy(_) => false,
+            InternedCutoff::Nothing | InternedCutoff::ChangedBy(_) | InternedCutoff::Event(_) => false,
             InternedCutoff::At(time) => {
                 // An empty load has no record that could tell its time, and counts as complete at any time.
                 records_end == 0 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time)

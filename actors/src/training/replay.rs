@@ -29,6 +29,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::request::{TypedRequestColumns, TypedRequestRow};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ use crate::window::AsOf;
 /// Threads can share a bucket by each taking a *slice* of the queries of every chain. Each slice must replay all
 /// earlier rows, so a bucket with fewer queries than this is not split.
 const SLICE_QUERIES_MIN: usize = 1024;
+
+/// Rows and request values lie scattered in memory. This many are loaded in one loop, so that the cache misses overlap.
+const LOADED_TOGETHER: usize = 128;
 
 /// The step of a row, and its partition.
 type RowStep = (u32, PartitionId);
@@ -131,7 +135,7 @@ impl TrainingPart<'_> {
     pub fn evaluate(self, shard: &mut ReplayShard, handler: &mut impl QueryHandler) -> io::Result<ReplayCounts> {
         let queries = self.replay.queries;
         let schedule = ReplaySchedule::new(queries, self.replay.entities(self.bucket), self.slice);
-        let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, shard, handler };
+        let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, sent: Vec::new(), shard, handler };
 
         let counts = match self.replay_in_memory(&schedule, &mut run)? {
             Some(counts) => counts,
@@ -291,6 +295,8 @@ struct ReplayRun<'a, H> {
     steps: &'a [ReplayStep],
     /// The number of steps that have begun. The last of them may still get rows.
     begun: usize,
+    /// The request values of the current block of `LOADED_TOGETHER` steps.
+    sent: Vec<TypedRequestColumns>,
     shard: &'a mut ReplayShard,
     handler: &'a mut H,
 }
@@ -302,35 +308,46 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let steps = rows.iter().map(|((step, _), _)| *step as usize);
         let (Some(first), Some(last)) = (steps.clone().min(), steps.clone().max()) else { return };
         let by_step = IndexGroups::new(last - first + 1, steps.map(|step| step - first));
-        for step in first..=last {
-            self.advance_to(step);
-            let step_rows = by_step.of(step - first).iter().map(|index| &rows[*index as usize]);
-            let step_rows = step_rows.map(|((_, partition), row)| (*partition, row));
-            let Some(newest) = step_rows.clone().map(|(_, row)| row.head.ts).max() else { continue };
-
-            let query = &self.queries.list[self.steps[step].query as usize];
-            let clock = self.clock_for_rows(self.steps[step], newest);
-            self.shard.shard.apply_admitted(self.queries.entities[query.entity as usize].view.into(), clock, step_rows);
+        let mut block = Vec::with_capacity(LOADED_TOGETHER);
+        for indexes in by_step.indexes.chunks(LOADED_TOGETHER) {
+            block.clear();
+            block.extend(indexes.iter().map(|index| rows[*index as usize]));
+            for (_, row) in &block {
+                std::hint::black_box((row.head.ts, row.key.first().copied(), row.numbers.first().copied()));
+            }
+            for step_rows in block.chunk_by(|((one, _), _), ((next, _), _)| one == next) {
+                self.apply_step(step_rows);
+            }
         }
+    }
+
+    /// Applies some or all rows of one step.
+    #[inline]
+    fn apply_step(&mut self, rows: &[(RowStep, Row<'_>)]) {
+        let ((number, _), first) = rows[0];
+        self.advance_to(number as usize);
+        let newest = rows.iter().map(|(_, row)| row.head.ts).fold(first.head.ts, Timestamp::max);
+        let view = usize::from(first.head.view);
+        let clock = self.clock_for_rows(&self.steps[number as usize], view, newest);
+        self.shard.shard.apply_admitted(view, clock, rows.iter().map(|((_, partition), row)| (*partition, row)));
     }
 
     /// The *clock*, or maximum event time, that the shard assumes when it applies rows of `step`. `newest` is the
     /// newest time among these rows. A query's own `clock` is the maximum event time among the records that it sees.
     #[inline]
-    fn clock_for_rows(&self, step: ReplayStep, newest: Timestamp) -> Timestamp {
-        let query = &self.queries.list[step.query as usize];
+    fn clock_for_rows(&self, step: &ReplayStep, view: usize, newest: Timestamp) -> Timestamp {
         if step.visible.is_as_happened() {
             // The query sees rows by their event time, so the replay chooses the clock. A read fails if its time is too
             // far behind the clock. One tick before `as_of` is safe even for features that exclude the current event,
             // which are evaluated at that tick.
-            query.as_of - Span::TICK
-        } else if self.queries.view_of(query).table.is_some() {
+            step.as_of - Span::TICK
+        } else if self.queries.plan.views[view].table.is_some() {
             // The clock of a table is its newest load, and its rows may be dated ahead of that.
-            query.clock
+            step.clock
         } else {
             // Imported and backlog rows are visible from their own event time, so they can be newer than the query's
             // clock.
-            query.clock.max(newest)
+            step.clock.max(newest)
         }
     }
 
@@ -344,7 +361,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
     fn advance_to(&mut self, step: usize) {
         while self.begun <= step {
             if let Some(ended) = self.begun.checked_sub(1) {
-                self.read(self.steps[ended]);
+                self.read(ended);
             }
             if self.steps.get(self.begun).is_some_and(|step| step.begins_chain) {
                 // Adding the range again empties the shard.
@@ -354,17 +371,23 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         }
     }
 
-    fn read(&mut self, ReplayStep { query: number, visible, .. }: ReplayStep) {
-        let query = &self.queries.list[number as usize];
+    /// Must be called for each step in order.
+    fn read(&mut self, step: usize) {
+        if step.is_multiple_of(LOADED_TOGETHER) {
+            let queries = Vec::from_iter(self.steps[step..].iter().take(LOADED_TOGETHER).map(|step| step.query));
+            self.sent = self.handler.request_values(&queries);
+        }
+        let sent = self.sent.get(step % LOADED_TOGETHER).map_or(TypedRequestRow::default(), |sent| sent.row(0));
+
+        let ReplayStep { query: number, entity, as_of, clock, visible, .. } = self.steps[step];
         let ReplayShard { shard, selections, results } = self.shard;
-        let entity = &self.queries.entities[query.entity as usize];
+        let entity = &self.queries.entities[entity as usize];
         let view = usize::from(entity.view);
         if !visible.is_as_happened() {
             // The read needs the clock that the cluster had. Without rows, this call only advances the shard's clock.
-            shard.apply_admitted(view, query.clock, std::iter::empty());
+            shard.apply_admitted(view, clock, std::iter::empty());
         }
 
-        let sent = self.handler.request_values(number as usize);
         let key = HashedKey { hash: entity.hash, key: &entity.key };
         let first = results.readings.len();
         // Always succeeds: the single range holds every key, and queries name views of the plan.
@@ -372,8 +395,8 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             view,
             &selections[view].results,
             key,
-            AsOf::At(query.as_of),
-            sent.row(0),
+            AsOf::At(as_of),
+            sent,
             &mut results.readings,
         );
         if let Some(context) = context {

@@ -23,8 +23,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
 
 use super::clocks::PartitionCutoff;
+use super::event_rows::EventPlace;
 use super::filter::KeyFilter;
-use super::queries::{InternedCutoff, TrainingQueries};
+use super::queries::{InternedCutoff, TrainingMode, TrainingQueries, TrainingQuery};
 use super::rows::RowOrigin;
 use crate::window::LookupTime;
 
@@ -47,11 +48,15 @@ pub(super) enum VisibleRows {
     AppliedBy(Timestamp),
     /// The index of a token, and the evaluation time, by which the rows of an import are visible.
     Token(u32, Timestamp),
+    /// The rows up to an event, by its index in `TrainingQueries::events`, in order of time.
+    HappenedUpTo(u32),
+    /// The same, in order of arrival.
+    AppliedUpTo(u32),
 }
 
 impl VisibleRows {
     pub(super) fn is_as_happened(self) -> bool {
-        matches!(self, Self::HappenedBefore(_) | Self::Changes(_))
+        matches!(self, Self::HappenedBefore(_) | Self::Changes(_) | Self::HappenedUpTo(_))
     }
 }
 
@@ -62,6 +67,10 @@ type QueryVisibility = (VisibleRows, u32);
 pub(super) struct ReplayStep {
     /// An index into `TrainingQueries::list`.
     pub(super) query: u32,
+    /// The next three repeat the query's fields. Steps are used in order, whereas each query would cost a cache miss.
+    pub(super) entity: u32,
+    pub(super) as_of: Timestamp,
+    pub(super) clock: Timestamp,
     pub(super) visible: VisibleRows,
     pub(super) begins_chain: bool,
 }
@@ -116,6 +125,11 @@ impl<'a> ReplaySchedule<'a> {
             let chains = match same_variant[0].0 {
                 VisibleRows::Token(..) => self.token_chains(same_variant),
                 VisibleRows::Changes(_) => first_fit_chains(same_variant, is_later_lookup),
+                VisibleRows::HappenedUpTo(_) | VisibleRows::AppliedUpTo(_) => {
+                    same_variant.sort_by_cached_key(|(visible, _)| self.last_event(*visible));
+                    self.add_chain(same_variant, slice);
+                    continue;
+                }
                 VisibleRows::HappenedBefore(_) | VisibleRows::AppliedBy(_) => {
                     self.add_chain(same_variant, slice);
                     continue;
@@ -125,6 +139,11 @@ impl<'a> ReplaySchedule<'a> {
                 self.add_chain(&chain, slice);
             }
         }
+    }
+
+    fn last_event(&self, visible: VisibleRows) -> Option<EventPlace> {
+        let (VisibleRows::HappenedUpTo(event) | VisibleRows::AppliedUpTo(event)) = visible else { return None };
+        Some(self.queries.events[event as usize])
     }
 
     fn visible_rows(&self, number: u32) -> VisibleRows {
@@ -148,6 +167,10 @@ impl<'a> ReplaySchedule<'a> {
         match query.cutoff {
             InternedCutoff::At(time) if cutoff_applies() => VisibleRows::AppliedBy(time),
             InternedCutoff::Token(token) if cutoff_applies() => VisibleRows::Token(token, query.as_of),
+            InternedCutoff::Event(event) => match self.queries.scope().known {
+                TrainingMode::AsKnown => VisibleRows::AppliedUpTo(event),
+                TrainingMode::AsHappened => VisibleRows::HappenedUpTo(event),
+            },
             // No cutoff applies. A table's row is already in force at its own time, hence the extra tick.
             _ if is_table => VisibleRows::HappenedBefore(query.as_of + Span::TICK),
             _ => VisibleRows::HappenedBefore(query.as_of),
@@ -186,8 +209,10 @@ impl<'a> ReplaySchedule<'a> {
     fn add_chain(&mut self, chain: &[QueryVisibility], QuerySlice { number, count }: QuerySlice) {
         let share = &chain[chain.len() * number / count..chain.len() * (number + 1) / count];
         let first = self.steps.len() as u32;
-        let steps = share.iter().enumerate();
-        self.steps.extend(steps.map(|(at, &(visible, query))| ReplayStep { query, visible, begins_chain: at == 0 }));
+        self.steps.extend(share.iter().enumerate().map(|(at, &(visible, query))| {
+            let TrainingQuery { entity, as_of, clock, .. } = self.queries.list[query as usize];
+            ReplayStep { query, entity, as_of, clock, visible, begins_chain: at == 0 }
+        }));
         self.chains.push(first..self.steps.len() as u32);
     }
 
@@ -207,11 +232,16 @@ impl<'a> ReplaySchedule<'a> {
         let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
         let event_time = row.head.ts;
         let offset = row.head.place.offset();
+        let place = EventPlace { arrival: origin.applied_at, time: event_time, partition: origin.partition, offset };
 
         let sees = move |step: &ReplayStep| {
             let cutoff = match step.visible {
                 VisibleRows::HappenedBefore(time) => return ts < time,
                 VisibleRows::Changes(time) => return time.sees(event_time, origin.applied_at),
+                VisibleRows::HappenedUpTo(last) => {
+                    return EventPlace { arrival: Timestamp::MIN, ..place } <= self.queries.events[last as usize];
+                }
+                VisibleRows::AppliedUpTo(last) => return place <= self.queries.events[last as usize],
                 VisibleRows::AppliedBy(time) => PartitionCutoff::AppliedBy(time),
                 VisibleRows::Token(token, as_of) => {
                     // Serving ignores the arrivals of imported rows, and a token reproduces what was served.

@@ -14,7 +14,7 @@
 //! T is the maximum event time of the source.
 
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
+use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, EXACT_ROWS_MAX};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, ExactLimits, LadderLevel, LadderPlan, SourcePlan, TableRow, ViewPlan, Window,
@@ -38,6 +38,8 @@ pub(crate) struct LadderShape {
     pub(crate) lifetime: bool,
     /// Whether tiles store their rows, for exact window edges.
     pub(crate) exact: bool,
+    /// The most rows that a tile stores.
+    pub(crate) exact_rows_max: usize,
     /// The tiles of the last level, if they are calendar quarters.
     quarters: Option<CalendarUnits>,
     /// How far before T the evaluation time may be.
@@ -185,6 +187,7 @@ impl LadderShape {
             levels: plan.levels.clone(),
             lifetime: plan.lifetime && table.is_none(),
             exact: plan.exact,
+            exact_rows_max: if view.keeps_all_rows { usize::MAX } else { EXACT_ROWS_MAX },
             quarters,
             slack: source.slack,
             slack_exact: if table.is_some() { source.slack } else { source.slack_exact() },

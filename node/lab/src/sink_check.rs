@@ -54,7 +54,7 @@ pub fn check(
     let is_json = plan.source(sink.source).is_some_and(|source| source.format == RecordFormat::Json);
     ensure!(
         is_json && sink.follows_log(),
-        "the reference implementation needs a JSON source, and a trigger other than `read`"
+        "the reference implementation needs a JSON source, and a trigger other than `read` and `decision`"
     );
     ensure!(
         !summary.offsets.is_empty(),

@@ -12,6 +12,7 @@ mod apply;
 mod backfill;
 mod console;
 mod decimal;
+mod decisions;
 mod erase;
 mod explain;
 mod feast;

@@ -6,10 +6,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_base::remark;
 use featuregrid_base::terminal::write_text;
 use featuregrid_protocol::position::PartitionCounters;
+use featuregrid_training::checks::HistoryChecks;
+use featuregrid_training::labels::LabelJob;
+use featuregrid_training::progress::TrainingProgress;
 use featuregrid_training::spine::Spine;
 use featuregrid_training::{evaluate, output};
 
@@ -17,6 +21,7 @@ use super::bucket_files::BucketFiles;
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
 use super::selection::SelectionArguments;
+use super::spine_flags::SpineArguments;
 use super::variables::VariableArguments;
 
 /// `featuregrid eval`
@@ -29,10 +34,8 @@ pub(super) struct EvalArguments {
     /// May be repeated.
     #[arg(long, required = true)]
     events: Vec<String>,
-    /// What to evaluate, in the same formats: join keys, `as_of` (RFC 3339, or seconds or milliseconds since 1970), and
-    /// the request values of on-demand features.
-    #[arg(long)]
-    spine: PathBuf,
+    #[command(flatten)]
+    rows: SpineArguments,
     #[command(flatten)]
     selection: SelectionArguments,
     #[command(flatten)]
@@ -42,19 +45,36 @@ pub(super) struct EvalArguments {
 }
 
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
-    let plan = Arc::new(arguments.variables.input(arguments.definitions.clone()).plan()?);
+    let definitions = arguments.variables.input(arguments.definitions.clone()).read()?;
+    let plan = Arc::new(definitions.plan()?);
+    let labels = &arguments.rows.labels(&definitions, &plan)?;
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
 
     let set = BucketFiles::with(|files| {
-        // The spine has the keys and times to evaluate. Cutoffs, which limit a row to the records that had arrived, do
-        // not apply in this mode.
-        let spine_path = files.download(&arguments.spine, "--spine")?;
-        let mut spine = Spine::read_without_cutoffs(&spine_path, &plan, options.memory, &options.notation)?
-            .select(&plan, arguments.selection.or_views(&[]))?;
+        let selection = arguments.selection.or_views(&[]);
+        // Cutoffs, which limit a row to the records that had arrived, do not apply in this mode.
+        let read_file = |path: &PathBuf| {
+            let path = files.download(path, "--spine")?;
+            Spine::read_without_cutoffs(&path, &plan, options.memory, &options.notation)?.select(&plan, selection)
+        };
+        let from_file = arguments.rows.spine.as_ref().map(read_file).transpose()?;
+        let events =
+            &arguments.events.iter().map(|given| files.download_events(given)).collect::<Result<Vec<_>, _>>()?;
+
+        let progress = &TrainingProgress::default();
+        let mut spine =
+            match arguments.rows.of_events(selection, Some(options.known), HistoryChecks::default(), &options)? {
+                Some(rows) => rows.read(&plan, events, &options, progress)?.0,
+                None => from_file.context("add --spine or --spine-from")?,
+            };
         // `added` describes the feature columns that are added to the spine.
         spine.added.has_full_names = arguments.files.full_names;
-        let events = arguments.events.iter().map(|given| files.download_events(given));
-        let mut set = evaluate(&plan, spine, &events.collect::<Result<Vec<_>, _>>()?, options)?;
+
+        let labels =
+            LabelJob { labels, until: arguments.rows.labels_until(&options)?, events, options: &options, progress };
+        labels.check(&plan, &spine)?;
+        let mut set = evaluate(&plan, spine, events, options.clone())?;
+        labels.add_to(&mut set)?;
         files.restore_urls(&mut set.report.warnings);
         Ok(set)
     })?;

@@ -46,6 +46,9 @@ pub(super) struct GetArguments {
     /// Request value for on-demand features; may be repeated. A list or a vector is JSON.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
+    /// Your id for this read in the decision log of the service.
+    #[arg(long, value_name = "ID", requires = "service")]
+    decision_id: Option<String>,
     /// Evaluation time (RFC 3339) [default: now].
     #[arg(long)]
     as_of: Option<String>,
@@ -99,6 +102,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         as_of_micros: as_of.map(|at| at.0),
         request: request_columns,
         max_staleness_micros: arguments.max_staleness.map(|max| max.as_micros() as i64),
+        decision_id: arguments.decision_id.clone().unwrap_or_default(),
         ..target.request()
     });
     if arguments.rust_client {

@@ -48,6 +48,9 @@ pub(super) struct PushArguments {
     /// Feature service to show.
     #[arg(long)]
     service: Option<String>,
+    /// Your id for this push in the decision log of the service.
+    #[arg(long, value_name = "ID", requires = "service", conflicts_with = "events")]
+    decision_id: Option<String>,
     /// Also show the requested views that do not take the event, as `push_returns: all` does.
     #[arg(long, conflicts_with = "events")]
     all_features: bool,
@@ -131,6 +134,8 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         headers: arguments.headers,
         delete: arguments.delete,
         all_features: arguments.all_features,
+        decision_id: arguments.decision_id.unwrap_or_default(),
+        with_spine: false,
     };
     let mut request = tonic::Request::new(request);
     if let Some(deadline) = arguments.deadline {

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_archive::HistoryReader;
@@ -20,6 +21,8 @@ use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_training::checks::{HistoryChecks, HistoryFindings, IncompletePolicy};
 use featuregrid_training::compare::{TrainingComparison, compare};
 use featuregrid_training::events::EventInput;
+use featuregrid_training::labels::LabelJob;
+use featuregrid_training::progress::TrainingProgress;
 use featuregrid_training::report::TrainingReport;
 use featuregrid_training::served_imports::PASSES_MAX;
 use featuregrid_training::spine::{AddedColumns, Spine};
@@ -33,6 +36,7 @@ use super::bucket_files::{BucketFiles, has_plain_files};
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
 use super::selection::SelectionArguments;
+use super::spine_flags::SpineArguments;
 use super::variables::VariableArguments;
 use super::{ReportFormat, duration};
 
@@ -49,16 +53,12 @@ pub(super) struct TrainingSetArguments {
     /// history of that table.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
-    /// Spine: a file or folder, local or s3://BUCKET/KEY, with the entities and times to compute features for.
-    ///
-    /// Columns are the join keys, `as_of`, optionally `tokens`, `token` or `known_at`, request values, and any others,
-    /// which are copied.
-    #[arg(long)]
-    spine: PathBuf,
+    #[command(flatten)]
+    rows: SpineArguments,
     /// File to write, local or s3://BUCKET/KEY: the rows of the spine with their features.
     ///
-    /// Its ending selects the format: .parquet, .csv, .tsv or .jsonl. Note that `-o json` writes JSON lines to a file
-    /// called `json`; for a result in JSON on stdout use `--report json`.
+    /// Its ending selects the format: .parquet, .csv, .tsv, .jsonl, or .arrows for an Arrow stream. Note that `-o json`
+    /// writes JSON lines to a file called `json`; for a result in JSON on stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
     /// Feature views to compute, with commas [default: all whose join keys the spine has].
@@ -77,13 +77,13 @@ pub(super) struct TrainingSetArguments {
     /// In CSV, put an apostrophe before each text that a spreadsheet would run as a formula, such as =1+1.
     #[arg(long)]
     escape_formulas: bool,
-    /// Events that count.
-    #[arg(long, value_enum, default_value = "as-known")]
-    known: KnownArgument,
+    /// Events that count [default: as-known; with --spine-from, as-happened if no event has an arrival].
+    #[arg(long, value_enum)]
+    known: Option<KnownArgument>,
     #[command(flatten)]
     files: EventFileArguments,
     /// Compare every value, status and flag with served ones (JSON lines in the order of the spine).
-    #[arg(long)]
+    #[arg(long, conflicts_with = "labels")]
     compare: Option<PathBuf>,
     /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
@@ -124,12 +124,10 @@ pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> 
 fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
     let progress = arguments.parent.start()?;
     let definitions = arguments.variables.input(arguments.definitions.clone());
-    let plan = Arc::new(definitions.plan()?);
-    let known = match arguments.known {
-        KnownArgument::AsKnown => TrainingMode::AsKnown,
-        KnownArgument::AsHappened => TrainingMode::AsHappened,
-    };
-    let options = arguments.files.options(&plan, known)?;
+    let definition_set = definitions.read()?;
+    let plan = Arc::new(definition_set.plan()?);
+    let labels = &arguments.rows.labels(&definition_set, &plan)?;
+    let mut options = arguments.files.options(&plan, arguments.mode().unwrap_or(TrainingMode::AsKnown))?;
     if arguments.step.step.is_some() {
         return run_step(arguments, plan, options);
     }
@@ -139,14 +137,21 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     let (set, findings) = BucketFiles::with(|bucket_files| {
         let upload = bucket_files.prepare_upload(&arguments.output, "--output")?;
         let output = upload.as_ref().map_or(&*arguments.output, |upload| &upload.path);
-        let spine = &*bucket_files.download(&arguments.spine, "--spine")?;
-        let mut rows = arguments.read_spine(&plan, &options, spine, output)?;
+        let spine = arguments.rows.spine.as_ref().map(|path| bucket_files.download(path, "--spine")).transpose()?;
+        let from_file = spine.as_ref().map(|path| arguments.read_spine(&plan, &options, path, output)).transpose()?;
         let events = arguments.events(Some(bucket_files))?;
+        check_output_is_no_input(arguments, &definitions, &plan, &events, spine.as_deref(), output)?;
 
-        check_output_is_no_input(arguments, &definitions, &plan, &events, spine, output)?;
+        let mut rows = match from_file {
+            Some(rows) => rows,
+            None => arguments.read_event_spine(&plan, &events, &mut options, &progress, output)?,
+        };
+        let until = arguments.rows.labels_until(&options)?;
+        let labels = LabelJob { labels, until, events: &events, options: &options, progress: &progress };
+        labels.check(&plan, &rows)?;
 
         // Check that the event history covers the spine. `judge` fails or warns, according to --incomplete.
-        let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
+        let mut findings = arguments.checks().find(&plan, &rows, &events, options.known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
 
         // Add the cluster's imports and erasures to the plan. A spine row with a token reproduces an earlier online
@@ -162,6 +167,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
             .map(|pass| EarlierPlan::of(pass, &full_plan, &events))
             .collect::<anyhow::Result<Vec<_>>>()?;
         let mut set = build_with_progress(&full_plan, &earlier_plans, rows, &events, options.clone(), &progress)?;
+        labels.add_to(&mut set)?;
 
         let output_warnings = output::write(&set, output)?;
         set.report.warnings.extend(output_warnings);
@@ -186,13 +192,13 @@ fn check_output_is_no_input(
     definitions: &DefinitionInput,
     plan: &Plan,
     events: &[EventInput],
-    spine: &Path,
+    spine: Option<&Path>,
     output: &Path,
 ) -> anyhow::Result<()> {
     let definition_paths = definition_files(definitions)?;
     let inputs = definition_paths.iter().chain(&arguments.compare).map(PathBuf::as_path);
     let event_paths = events.iter().filter_map(|input| input.path(plan));
-    output::check_is_no_input(output, inputs.chain([spine]).chain(event_paths))?;
+    output::check_is_no_input(output, inputs.chain(spine).chain(event_paths))?;
     Ok(())
 }
 
@@ -220,12 +226,14 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
         unreachable!("clap requires these flags together")
     };
 
+    let spine = arguments.rows.spine.as_ref().filter(|_| arguments.rows.labels.is_empty());
+    let spine = spine.context("--spine-from and --label do not work with Spark; compute them on one machine")?;
     let task = StepTask {
         plan,
         events: &arguments.events(None)?,
         options: options.clone(),
         checks: arguments.checks(),
-        spine: &|plan| arguments.read_spine(plan, &options, &arguments.spine, &arguments.output),
+        spine: &|plan| arguments.read_spine(plan, &options, spine, &arguments.output),
         output: &arguments.output,
         number: *task,
         round: *round,
@@ -254,7 +262,33 @@ enum ListForm {
 impl TrainingSetArguments {
     fn read_spine(&self, plan: &Plan, options: &TrainingOptions, path: &Path, output: &Path) -> anyhow::Result<Spine> {
         let spine = Spine::read(path, plan, options.memory, &options.notation)?;
-        let mut spine = spine.select(plan, self.selection.or_views(&self.views))?;
+        self.prepare_output(plan, spine.select(plan, self.selection.or_views(&self.views))?, output)
+    }
+
+    /// Also sets the mode, whose default depends on the events.
+    fn read_event_spine(
+        &self,
+        plan: &Plan,
+        events: &[EventInput],
+        options: &mut TrainingOptions,
+        progress: &TrainingProgress,
+        output: &Path,
+    ) -> anyhow::Result<Spine> {
+        let rows = self.rows.of_events(self.selection.or_views(&self.views), self.mode(), self.checks(), options)?;
+        let full_plan = Arc::new(StoredPast::read(plan, events)?.apply(plan, events)?);
+        let (spine, mode) = rows.context("add --spine or --spine-from")?.read(&full_plan, events, options, progress)?;
+        options.known = mode;
+        self.prepare_output(plan, spine, output)
+    }
+
+    fn mode(&self) -> Option<TrainingMode> {
+        self.known.map(|known| match known {
+            KnownArgument::AsKnown => TrainingMode::AsKnown,
+            KnownArgument::AsHappened => TrainingMode::AsHappened,
+        })
+    }
+
+    fn prepare_output(&self, plan: &Plan, mut spine: Spine, output: &Path) -> anyhow::Result<Spine> {
         spine.added = AddedColumns {
             has_full_names: self.files.full_names,
             has_only_values: self.no_status,
@@ -321,7 +355,9 @@ fn print(
     comparison: Option<&TrainingComparison>,
     findings: &HistoryFindings,
 ) {
-    let TrainingReport { counters, applied, duplicate, erased, spilled_bytes, warnings, summary } = report;
+    let TrainingReport {
+        counters, applied, duplicate, erased, spilled_bytes, warnings, summary, unknown_labels, ..
+    } = report;
     print_warnings(warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in comparison.iter().flat_map(|comparison| &comparison.shown) {
@@ -336,6 +372,9 @@ fn print(
         );
         say!("events of the requested keys: {applied} rows, {duplicate} duplicates");
         summary::show(summary);
+        for (label, rows) in unknown_labels {
+            say!("label {label}: {rows} rows are null, because their window is not complete");
+        }
         if *spilled_bytes > 0 {
             say!(
                 "{} MiB of events went to disk, because they do not fit into --memory",
@@ -357,6 +396,10 @@ fn print(
     });
     result["erased"] = (*erased).into();
     summary::add_to(&mut result, summary);
+    if !unknown_labels.is_empty() {
+        result["labels"] =
+            unknown_labels.iter().map(|(label, rows)| json!({"label": label, "incomplete": rows})).collect();
+    }
     if let Some(comparison) = comparison {
         result["compared"] = comparison.compared.into();
         result["differing"] = comparison.differing.into();

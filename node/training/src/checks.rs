@@ -12,11 +12,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_base::clock;
 use featuregrid_base::retry::RetryPolicy;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::completeness::{CompletenessCheck, IncompleteRows};
+use crate::completeness::{CompletenessCheck, IncompleteRows, history_end};
 use crate::events::{EventInput, histories, replaced_tables};
 use crate::restores::rows_before_restores;
 use crate::served_imports::{ImportPass, OtherImportCause, ServedImports};
@@ -46,6 +49,12 @@ pub struct HistoryChecks {
     pub passes_max: usize,
     /// Called when the waiting begins.
     pub on_wait: fn(&IncompleteRows),
+}
+
+impl Default for HistoryChecks {
+    fn default() -> Self {
+        Self { incomplete: IncompletePolicy::Auto, wait: Duration::ZERO, passes_max: 0, on_wait: |_| {} }
+    }
 }
 
 /// What the checks found. The findings for several parts of a spine can be added up.
@@ -136,8 +145,8 @@ impl HistoryChecks {
         for reader in histories(events) {
             if is_only_event_input {
                 let last_loads = TableLoads::read(plan, reader, &replaced)?.last_file_loads(plan);
-                let check = CompletenessCheck::new(plan, spine, mode, reader, &replaced).with_last_loads(last_loads);
-                findings.incomplete = Some(self.wait_for(check)?);
+                let check = CompletenessCheck::new(plan, mode, reader, &replaced).with_last_loads(last_loads);
+                findings.incomplete = Some(self.wait_for(check, spine)?);
                 findings.other_definitions = rows_of_other_definitions(plan, spine, reader)?;
                 // Only this mode reproduces served values, by using just the events that were visible at each read.
                 if mode == TrainingMode::AsKnown {
@@ -208,11 +217,47 @@ impl HistoryChecks {
         Ok([warnings, expired, findings.tables.prolonged_lines(), findings.tables.early_lines()].concat())
     }
 
-    fn wait_for(&self, mut check: CompletenessCheck<'_>) -> anyhow::Result<IncompleteRows> {
+    /// Waits until the event history has the events of `source` before `until`, or before now, which become the rows of
+    /// a spine. Returns a warning if it does not reach `until`.
+    ///
+    /// # Errors
+    /// The store does not answer, or the policy refuses a history that does not reach `until`.
+    pub(crate) fn await_events(
+        &self,
+        plan: &Plan,
+        events: &[EventInput],
+        source: SourceId,
+        until: Option<Timestamp>,
+    ) -> anyhow::Result<Option<String>> {
+        let begin = Instant::now();
+        let mut backoff = CHECKS.backoff();
+        let needed = until.unwrap_or_else(clock::wall);
+        while let Some(end) = history_end(plan, events, source)?.filter(|end| *end < needed) {
+            let left = self.wait.saturating_sub(begin.elapsed());
+            if !left.is_zero() {
+                std::thread::park_timeout(backoff.next_delay().min(left));
+                continue;
+            }
+            if until.is_none() {
+                break;
+            }
+
+            let known = if end == Timestamp::MIN { String::new() } else { format!(", only until {end}") };
+            let name = &plan.sources[source].name;
+            let problem = format!("the event history of `{name}` is not complete until {needed}{known}");
+            if self.incomplete == IncompletePolicy::Refuse {
+                bail!("{problem}; choose an earlier --until, or use --wait 10m or --incomplete allow");
+            }
+            return Ok(Some(format!("{problem}, so later events may have no row")));
+        }
+        Ok(None)
+    }
+
+    fn wait_for(&self, mut check: CompletenessCheck<'_>, spine: &Spine) -> anyhow::Result<IncompleteRows> {
         let begin = Instant::now();
         let mut backoff = CHECKS.backoff();
         loop {
-            let incomplete = check.run()?;
+            let incomplete = check.run(spine)?;
             let left = self.wait.saturating_sub(begin.elapsed());
             if incomplete.count() == 0 || left.is_zero() {
                 return Ok(incomplete);

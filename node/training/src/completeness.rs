@@ -17,6 +17,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::events::{EventInput, histories, replaced_tables};
 use crate::spine::Spine;
 
 pub(crate) const NO_HISTORY_ADVICE: &str = "a node writes one only if it runs with --store, and `history.every` is not off; for lookups it then writes one every 5 minutes";
@@ -86,7 +87,6 @@ impl std::error::Error for IncompleteRows {}
 /// Compares a spine with a history that may be growing.
 pub(crate) struct CompletenessCheck<'a> {
     plan: &'a Plan,
-    spine: &'a Spine,
     mode: TrainingMode,
     reader: &'a HistoryReader,
     /// The tables whose history is not read.
@@ -97,14 +97,8 @@ pub(crate) struct CompletenessCheck<'a> {
 }
 
 impl<'a> CompletenessCheck<'a> {
-    pub(crate) fn new(
-        plan: &'a Plan,
-        spine: &'a Spine,
-        mode: TrainingMode,
-        reader: &'a HistoryReader,
-        replaced: &'a [SourceId],
-    ) -> Self {
-        Self { plan, spine, mode, reader, replaced, last_loads: BTreeMap::new(), coverage: HistoryCoverage::default() }
+    pub(crate) fn new(plan: &'a Plan, mode: TrainingMode, reader: &'a HistoryReader, replaced: &'a [SourceId]) -> Self {
+        Self { plan, mode, reader, replaced, last_loads: BTreeMap::new(), coverage: HistoryCoverage::default() }
     }
 
     pub(crate) fn with_last_loads(self, last_loads: BTreeMap<SourceId, Timestamp>) -> Self {
@@ -113,9 +107,9 @@ impl<'a> CompletenessCheck<'a> {
 
     /// Finds the rows that the history does not cover yet. Call this before the events are read, so that the read
     /// includes every file that the check has relied on.
-    pub(crate) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
+    pub(crate) fn run(&mut self, spine: &Spine) -> anyhow::Result<IncompleteRows> {
         self.coverage.merge(&self.reader.coverage()?);
-        let incomplete = self.compare()?;
+        let incomplete = self.compare(spine)?;
         // The history files can only add offsets, or a source that the coverage record lacks.
         let lacks_source = incomplete.sources.keys().any(|source| !self.coverage.sources.contains_key(source));
         if incomplete.by_token == 0 && !lacks_source {
@@ -126,9 +120,19 @@ impl<'a> CompletenessCheck<'a> {
         for source in incomplete.sources.keys() {
             self.inspect_last_files(source)?;
         }
-        let incomplete = self.compare()?;
+        let incomplete = self.compare(spine)?;
         let is_unwritten = incomplete.sources.keys().any(|source| !self.coverage.sources.contains_key(source));
         Ok(IncompleteRows { is_unwritten, ..incomplete })
+    }
+
+    /// Until when the histories that are read for `source` have all its events, if that is known. Like [`Self::run`],
+    /// call this before the events are read.
+    pub(crate) fn complete_until(&mut self, source: SourceId) -> anyhow::Result<Option<Timestamp>> {
+        self.coverage.merge(&self.reader.coverage()?);
+        let ReadHistories { events, looked_up } = self.histories_of(source)?;
+        let ends = looked_up.into_iter().chain([events]).map(|id| self.end_of(id).complete_until(self.mode));
+        // `None` is the minimum.
+        Ok(ends.min().flatten())
     }
 
     /// Extends the coverage of each partition to the end of its last file, if the record does not include that file.
@@ -169,12 +173,12 @@ impl<'a> CompletenessCheck<'a> {
     }
 
     /// Counts the rows that lie beyond `self.coverage`.
-    fn compare(&self) -> anyhow::Result<IncompleteRows> {
+    fn compare(&self, spine: &Spine) -> anyhow::Result<IncompleteRows> {
         // Fails if the spine has the join keys of no view.
-        self.spine.views(self.plan)?;
+        spine.views(self.plan)?;
         // The reads that a row makes, directly or for a join.
         let mut reads = Vec::new();
-        for (read, view) in self.spine.reads(self.plan) {
+        for (read, view) in spine.reads(self.plan) {
             let source = self.plan.views[view].source;
             if !self.replaced.contains(&source) {
                 reads.push((read, source, self.histories_of(source)?));
@@ -183,7 +187,7 @@ impl<'a> CompletenessCheck<'a> {
         let ends: Vec<HistoryEnd<'_>> = self.plan.sources.ids().map(|source| self.end_of(source)).collect();
 
         let mut incomplete = IncompleteRows::default();
-        for (number, row) in self.spine.rows.iter().enumerate() {
+        for (number, row) in spine.rows.iter().enumerate() {
             let mut worst = None;
             let mut note = |history: SourceId, mode: TrainingMode, gap: Gap| {
                 worst = worst.take().max(Some(gap));
@@ -208,7 +212,7 @@ impl<'a> CompletenessCheck<'a> {
                 None => continue,
             }
             if incomplete.count() == 1 {
-                incomplete.first = self.spine.location(number);
+                incomplete.first = spine.location(number);
             }
         }
         Ok(incomplete)
@@ -242,15 +246,24 @@ impl<'a> CompletenessCheck<'a> {
             }
         }
 
-        let is_covered = match (self.mode, cutoff) {
+        let is_covered = match (self.mode, cutoff.known_at()) {
             (TrainingMode::AsHappened, _) => end.has_all_before(as_of),
             // The read needs the events that had arrived by the time `at`.
-            (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => end.complete_until(self.mode) >= Some(*at),
+            (TrainingMode::AsKnown, Some(at)) => end.complete_until(self.mode) >= Some(at),
             // The read needs only the records of its token.
-            (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => true,
+            (TrainingMode::AsKnown, None) => true,
         };
         (!is_covered).then_some(Gap::Time)
     }
+}
+
+/// Until when the first event history among `events` has all events of `source`. `None` without a history, and
+/// `Timestamp::MIN` if the history does not tell.
+pub(crate) fn history_end(plan: &Plan, events: &[EventInput], source: SourceId) -> anyhow::Result<Option<Timestamp>> {
+    let Some(reader) = histories(events).next() else { return Ok(None) };
+    let replaced = replaced_tables(plan, events);
+    let end = CompletenessCheck::new(plan, TrainingMode::AsHappened, reader, &replaced).complete_until(source)?;
+    Ok(Some(end.unwrap_or(Timestamp::MIN)))
 }
 
 /// The sources whose histories are read for a view.

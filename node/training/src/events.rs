@@ -84,6 +84,7 @@ pub(crate) fn read(
 ) -> anyhow::Result<()> {
     // The files are read with the whole `plan`. Rows are decoded only for the views of the sink, which may be fewer.
     let decoding_plan = &Arc::clone(sink.plan());
+    let wants_drafts = sink.wants_drafts();
     parallel::pipeline(
         options.threads.min(DECODING_THREADS_MAX),
         // The reading thread produces the pieces.
@@ -91,7 +92,9 @@ pub(crate) fn read(
         // Each decoding thread calls this when it starts, and applies the returned function to its pieces.
         || {
             let mut drafter = RecordDrafter::new(Arc::clone(decoding_plan));
-            move |piece| (draft_piece(plan, &mut drafter, &piece), piece)
+            move |piece| {
+                (if wants_drafts { draft_piece(plan, &mut drafter, &piece) } else { DraftBatch::default() }, piece)
+            }
         },
         // The calling thread receives the pieces with their drafts, in the original order.
         |(drafts, piece)| sink.add(piece, &drafts),

@@ -12,7 +12,7 @@
 //! A *read index* identifies the results of a view, a joined view, or a join with its own key.
 //!
 //! - Input: [`spine`] and [`events`].
-//! - What to compute: [`selection`] and `queries`; `joins` adds joined views.
+//! - What to compute: [`selection`] and `queries`; `joins` adds joined views, and [`labels`] later outcomes.
 //! - Output: [`results`] holds the values, [`output`] writes them, and [`compare`] checks them against served values.
 //! - [`checks`] compares the spine with the event history, using [`completeness`], `versions`, [`served_imports`] and
 //!   `table_loads`.
@@ -26,11 +26,13 @@ pub mod compare;
 pub mod completeness;
 pub mod events;
 mod joins;
+pub mod labels;
 pub mod derived;
 pub mod output;
 mod parallel;
 pub mod progress;
 mod queries;
+mod query_places;
 pub mod report;
 mod restores;
 pub mod results;
@@ -64,6 +66,7 @@ use self::events::{EventInput, EventSink, EventTotals};
 use self::joins::SpineJoins;
 use self::progress::TrainingProgress;
 use self::queries::QueryRound;
+use self::query_places::QueryPlaces;
 use self::report::{TrainingReport, TrainingTotals};
 use self::results::TrainingResults;
 use self::spill::TemporaryFile;
@@ -202,7 +205,8 @@ impl TrainingJob<'_> {
 
         totals.summary.add_spine(self.plan, &spine);
         joins.evaluate(&mut answers)?;
-        let report = totals.report(self.plan, self.events, self.options.known)?;
+        let mut report = totals.report(self.plan, self.events, self.options.known)?;
+        report.warnings.extend(warnings::about_late_rows(&spine, &answers));
         Ok(TrainingSet { spine, answers, report, threads: self.options.threads })
     }
 
@@ -241,11 +245,11 @@ impl TrainingJob<'_> {
 
         // Collect the queries. `places` records where the answer to each belongs: its spine row and its read index.
         let mut queries = TrainingQueries::new(Arc::clone(plan), known);
-        let mut places = Vec::new();
+        let mut places = QueryPlaces::new(plan, round.spine);
         round.for_each(plan, answers, |query| {
             if (pass.has_row)(query.row) {
                 queries.push(query.view, query.key, query.as_of, query.cutoff);
-                places.push((query.row as u32, query.read as u16));
+                places.push(&query);
             }
             Ok(())
         })?;
@@ -256,7 +260,7 @@ impl TrainingJob<'_> {
         // `buckets`, and move to the temporary file when memory runs out.
         let mut clocks = queries.clocks();
         let file = Arc::new(TemporaryFile::default());
-        let buckets = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks));
+        let buckets = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks) + places.bytes());
         let filter = (!self.counts_all_keys).then(|| queries.filter());
         let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, buckets);
 
@@ -287,16 +291,8 @@ impl TrainingJob<'_> {
         // Replay the rows of each entity, and evaluate its queries.
         let mut summary = SummaryBuilder::default();
         let results = &Mutex::new((&mut *answers, &mut summary));
-        let has_request_values = round.reads().any(|read| !plan.reads().readable(read).request().is_empty());
         let spine = round.spine;
-        let handlers = std::iter::repeat_with(|| SpineQueries {
-            plan,
-            spine,
-            places: &places,
-            has_request_values,
-            results,
-            progress,
-        });
+        let handlers = std::iter::repeat_with(|| SpineQueries { plan, places: &places, results, progress });
         let counts = replay(&TrainingReplay::new(&queries, &rows, threads), threads, handlers)?;
 
         if pass.is_first_of_round {
@@ -347,33 +343,24 @@ fn replay<H: QueryHandler>(
 /// Supplies the request values of queries, and stores their results.
 struct SpineQueries<'a, 'r> {
     plan: &'a Plan,
-    spine: &'a Spine,
-    /// The spine row and the read index of each query.
-    places: &'a [(u32, u16)],
-    has_request_values: bool,
+    places: &'a QueryPlaces<'a>,
     results: &'a Mutex<(&'r mut TrainingResults, &'r mut SummaryBuilder)>,
     progress: &'a TrainingProgress,
 }
 
 impl QueryHandler for SpineQueries<'_, '_> {
-    fn request_values(&self, query: usize) -> TypedRequestColumns {
-        // Looking up the row would cost a cache miss.
-        if !self.has_request_values {
-            return TypedRequestColumns::default();
-        }
-        let (row, read) = self.places[query];
-        // Cannot fail: the values were validated when the query was built.
-        self.spine.request_values(self.plan, read.into(), row as usize).unwrap_or_default()
+    fn request_values(&self, queries: &[u32]) -> Vec<TypedRequestColumns> {
+        self.places.request_values(queries)
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {
         // Look up all places in a separate loop, so that the cache misses overlap.
-        let places: Vec<_> = batch.results().map(|result| self.places[result.query]).collect();
+        let places: Vec<_> = batch.results().map(|result| self.places.get(result.query)).collect();
         self.progress.evaluated.add(places.len() as u64);
         let (answers, summary) = &mut *self.results.lock();
         for (result, (row, read)) in batch.results().zip(places) {
-            answers.put_packed(row as usize, read.into(), result.readings, result.context.edge);
-            summary.add_reading(self.plan, read.into(), result);
+            answers.put_packed(row, read, result.readings, result.context.edge);
+            summary.add_reading(self.plan, read, result);
         }
     }
 }

@@ -1,14 +1,16 @@
 //! Writes a training set: the columns of the spine (the input table of keys and times), a value and a status for each
 //! result, and flags.
 //!
-//! Parts: `json`, `csv` and `parquet` write one format each, and `labels` types the spine's columns for Parquet.
-//! `formulas` finds the cells that a spreadsheet would run.
+//! Parts: `json`, `csv`, `parquet` and `stream` write one format each. `arrays` makes the Arrow columns of the last
+//! two, and `labels` types the spine's columns for them. `formulas` finds the cells that a spreadsheet would run.
 
+mod arrays;
 mod csv;
 mod formulas;
 mod json;
 mod labels;
 mod parquet;
+mod stream;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -33,8 +35,12 @@ const FLAGS: &str = "flags";
 
 enum TableFormat {
     Json,
-    Csv { separator: u8 },
+    Csv {
+        separator: u8,
+    },
     Parquet,
+    /// Arrow's streaming format.
+    Stream,
 }
 
 impl TableFormat {
@@ -45,7 +51,11 @@ impl TableFormat {
             "csv" => Self::Csv { separator: b',' },
             "tsv" => Self::Csv { separator: b'\t' },
             "parquet" => Self::Parquet,
-            other => bail!("{}: the ending `.{other}` is unknown; use .parquet, .csv, .tsv or .jsonl", path.display()),
+            "arrows" => Self::Stream,
+            other => bail!(
+                "{}: the ending `.{other}` is unknown; use .parquet, .csv, .tsv or .jsonl, or .arrows for an Arrow stream",
+                path.display()
+            ),
         })
     }
 }
@@ -58,7 +68,12 @@ fn added_columns(spine: &Spine, results: impl Iterator<Item = String>) -> Vec<St
     results.flat_map(|name| [name.clone(), status_column(&name)]).chain([FLAGS.to_owned()]).collect()
 }
 
-fn status_column(result: &str) -> String {
+/// All columns of a table with these results.
+pub(crate) fn column_names(spine: &Spine, results: Vec<String>) -> Vec<String> {
+    spine.columns.iter().map(|column| column.name.clone()).chain(added_columns(spine, results.into_iter())).collect()
+}
+
+pub(crate) fn status_column(result: &str) -> String {
     format!("{result}__status")
 }
 
@@ -66,7 +81,7 @@ fn status_column(result: &str) -> String {
 /// computed.
 pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     let added_columns: Vec<String> = match TableFormat::of(path)? {
-        TableFormat::Json | TableFormat::Parquet if spine.added.escapes_formulas => {
+        TableFormat::Json | TableFormat::Parquet | TableFormat::Stream if spine.added.escapes_formulas => {
             bail!("--escape-formulas is for an output that ends in .csv or .tsv; remove it, or choose such a name")
         }
         TableFormat::Json if spine.added.has_only_values => vec!["features".to_owned()],
@@ -111,6 +126,7 @@ pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Vec<String>> {
         TableFormat::Json => write_text(file, file.is_terminal(), |out| json::write(set, out)),
         TableFormat::Csv { separator } => csv::write(set, file, separator, &mut formulas),
         TableFormat::Parquet => parquet::write(set, file),
+        TableFormat::Stream => stream::write(set, file),
     })?;
     Ok(formulas.warning().into_iter().chain(hidden_flag_warnings(set)).collect())
 }
@@ -123,8 +139,11 @@ fn hidden_flag_warnings(set: &TrainingSet) -> Vec<String> {
 
     // For each flag, the number of values and the first column that has it.
     let mut hidden: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
-    for column in &set.answers.columns {
-        let flagged = (0..set.answers.rows()).map(|row| column.mark(row)).filter(|mark| !mark.is_plain());
+    let first_label = set.answers.columns.len() - set.answers.labels().len();
+    for (at, column) in set.answers.columns.iter().enumerate() {
+        // A label that is not known yet is null, which needs no flag.
+        let is_hidden = |mark: &StatusAndFlags| !mark.is_plain() && (at < first_label || mark.is_value());
+        let flagged = (0..set.answers.rows()).map(|row| column.mark(row)).filter(is_hidden);
         for flag in flagged.flat_map(StatusAndFlags::flags) {
             hidden.entry(flag).or_insert((0, &column.name)).0 += 1;
         }

@@ -67,6 +67,8 @@ impl<'a> QueryRound<'a> {
             let mut add = |read: usize, view: usize, key: &[u8]| {
                 // A row that records a served read requests only the views of that read.
                 let Some((as_of, cutoff)) = row.query(read) else { return Ok(()) };
+                let related = self.spine.cutoff_in_related_source(number, plan.views[view].source);
+                let cutoff = related.as_ref().unwrap_or(cutoff);
                 let sent = self.spine.request_values(plan, read, number)?;
                 visit(SpineQuery { row: number, read, view, key, as_of, cutoff, sent })
             };

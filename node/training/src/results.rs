@@ -123,6 +123,8 @@ pub struct TrainingResults {
     outputs: Vec<usize>,
     /// The number of rows of the spine.
     rows: usize,
+    /// The number of labels, which are the last columns.
+    labels: usize,
 }
 
 #[derive(Debug)]
@@ -153,13 +155,6 @@ impl TrainingResults {
     /// Bytes that the answers to a spine will take.
     #[must_use]
     pub fn bytes(plan: &Plan, spine: &Spine) -> usize {
-        let value_bytes = |column: &TrainingColumn| match column.values {
-            TrainingValues::Int(_) | TrainingValues::Float(_) | TrainingValues::Timestamp(_) => size_of::<i64>(),
-            TrainingValues::Decimal { .. } => size_of::<i128>(),
-            TrainingValues::Bool(_) => size_of::<bool>(),
-            TrainingValues::Heap(_, result_type) => size_of::<Value>() + heap_bytes(result_type),
-        };
-
         let layout = Self::of_rows(plan, spine, 0);
         let row: usize = layout.columns.iter().map(|column| value_bytes(column) + size_of::<StatusAndFlags>()).sum();
         // Add the evaluation order and a copy of the column that is being arranged.
@@ -199,7 +194,7 @@ impl TrainingResults {
         for (column, name) in outputs.iter().zip(Self::names(plan, spine)) {
             columns[*column].name = name;
         }
-        Self { columns, views, outputs, rows }
+        Self { columns, views, outputs, rows, labels: 0 }
     }
 
     #[must_use]
@@ -292,6 +287,33 @@ impl TrainingResults {
         self.views.retain(|_, view| view.columns.clone().all(has_stayed));
     }
 
+    /// The approximate memory of the columns.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.rows * self.columns.iter().map(|column| value_bytes(column) + size_of::<StatusAndFlags>()).sum::<usize>()
+    }
+
+    /// Appends the only column of `label`. Its value is null in the rows for which it is not known, or whose window
+    /// reaches missing events. Returns the number of these rows.
+    pub(crate) fn add_label(&mut self, name: &str, label: Self, is_known: impl Fn(usize) -> bool) -> usize {
+        let flags = FeatureColumn::NO_VALUE | FeatureColumn::PARTIAL_COVERAGE;
+        let mut unknown = 0;
+        for mut column in label.columns {
+            for (row, mark) in column.marks.iter_mut().enumerate().filter(|(_, mark)| mark.status().is_some()) {
+                if !is_known(row) || mark.bits() & FeatureColumn::PARTIAL_COVERAGE != 0 {
+                    *mark = StatusAndFlags::new(ValueStatus::NullValue, flags as u8);
+                    unknown += 1;
+                }
+            }
+            self.columns.push(TrainingColumn { name: name.to_owned(), ..column });
+            self.labels += 1;
+        }
+        unknown
+    }
+
+    pub(crate) fn labels(&self) -> &[TrainingColumn] {
+        &self.columns[self.columns.len() - self.labels..]
+    }
+
     /// Fails with the first value that does not fit its column.
     pub fn check(&self) -> anyhow::Result<()> {
         let unfit = self.columns.iter().find_map(|column| Some((&column.name, column.unfit.first_key_value()?)));
@@ -336,6 +358,15 @@ impl TrainingColumn {
             TrainingValues::Timestamp(values) => Value::Timestamp(Timestamp(values[row])),
             TrainingValues::Heap(values, _) => values[row].clone(),
         }
+    }
+}
+
+fn value_bytes(column: &TrainingColumn) -> usize {
+    match column.values {
+        TrainingValues::Int(_) | TrainingValues::Float(_) | TrainingValues::Timestamp(_) => size_of::<i64>(),
+        TrainingValues::Decimal { .. } => size_of::<i128>(),
+        TrainingValues::Bool(_) => size_of::<bool>(),
+        TrainingValues::Heap(_, result_type) => size_of::<Value>() + heap_bytes(result_type),
     }
 }
 

@@ -1,5 +1,5 @@
 //! The spine: the requested rows of a training set, with join keys, `as_of`, and optionally `token` or `known_at`.
-//! Other columns are passed through. The submodules hold the column type and the loader.
+//! Other columns are passed through. `load` reads a spine from files, and `events` makes one from a source.
 //!
 //! A row's *cutoff* limits the events that it may see, either by a token (the next offset of each partition) or by a
 //! time. The column `tokens` has a separate time and token for each view.
@@ -18,6 +18,7 @@
 //! A *request value* is an input that a client sends along with a read. In a spine, a column supplies it.
 
 mod cells;
+mod events;
 mod lists;
 mod load;
 mod missing_values;
@@ -28,7 +29,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-pub use cells::{SpineCells, SpineColumn};
+pub use cells::{SpineCells, SpineColumn, parse_time};
+pub use events::{EventSpine, OwnEvent};
 use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_base::terminal::escaped_line;
 use featuregrid_files::input::{TableNotation, names};
@@ -41,6 +43,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 pub use tokens::ServedView;
 
+use self::events::SpineEvents;
 use self::lists::RewrittenLists;
 use self::load::SpineOrigin;
 use crate::selection::{FeatureSelection, SelectedResults};
@@ -126,6 +129,8 @@ pub struct Spine {
     local_times: Vec<RequestValue>,
     /// The lists of a CSV file, for the selected views.
     lists: Vec<RewrittenLists>,
+    /// Set if each row is an event.
+    events: Option<SpineEvents>,
     pub(crate) selected: SelectedResults,
     pub added: AddedColumns,
     /// The columns, in file order.
@@ -168,18 +173,7 @@ impl Spine {
         }
         budget.take(count * size_of::<SpineRow>())?;
 
-        let mut spine = Self {
-            zone: notation.zone.clone(),
-            local_times: Vec::new(),
-            lists: Vec::new(),
-            path: path.to_owned(),
-            bytes: 0,
-            origin,
-            selected: SelectedResults::default(),
-            added: AddedColumns::default(),
-            columns,
-            rows: Vec::new(),
-        };
+        let mut spine = Self { zone: notation.zone.clone(), ..Self::without_rows(path.to_owned(), origin, columns) };
         if count == 0 && spine.columns.is_empty() && !has_cutoffs {
             return Ok(spine);
         }
@@ -202,6 +196,47 @@ impl Spine {
         spine.local_times = declared.filter(|value| spine.has_local_times(value)).cloned().collect();
         spine.bytes = budget.given - budget.left;
         Ok(spine)
+    }
+
+    fn without_rows(path: PathBuf, origin: SpineOrigin, columns: Vec<SpineColumn>) -> Self {
+        Self {
+            zone: None,
+            local_times: Vec::new(),
+            lists: Vec::new(),
+            events: None,
+            path,
+            bytes: 0,
+            origin,
+            selected: SelectedResults::default(),
+            added: AddedColumns::default(),
+            columns,
+            rows: Vec::new(),
+        }
+    }
+
+    /// A spine with the same entities and these `rows`, for one result.
+    ///
+    /// # Errors
+    /// This spine lacks a join key of the result's view.
+    pub(crate) fn for_result(&self, plan: &Plan, result: ServiceResult, rows: Vec<SpineRow>) -> anyhow::Result<Self> {
+        let keys = self.key_columns(plan.reads().readable(result.view))?;
+        let columns = keys.into_iter().map(|column| self.columns[column].clone()).collect();
+        Ok(Self {
+            selected: SelectedResults { views: vec![result.view], ordered: Some(vec![result]) },
+            bytes: size_of_val(&*rows),
+            rows,
+            ..Self::without_rows(self.path.clone(), self.origin.locations(), columns)
+        })
+    }
+
+    /// The column of each join key of a view.
+    pub(crate) fn key_columns(&self, view: ReadableView<'_>) -> anyhow::Result<Vec<usize>> {
+        let advice = |key| match self.events {
+            Some(_) => format!("declare the field `{key}` in the source"),
+            None => format!("add the column `{key}`"),
+        };
+        let missing = |key| format!("{}: {}, a join key of `{}`", self.path.display(), advice(key), view.name());
+        view.join_keys().into_iter().map(|key| self.column(key).with_context(|| missing(key))).collect()
     }
 
     /// For a spine of saved replies of `get -o json`, renames the columns that collide with the output.
@@ -274,9 +309,7 @@ impl Spine {
     pub fn select(mut self, plan: &Plan, selection: FeatureSelection<'_>) -> anyhow::Result<Self> {
         self.selected = selection.resolve(plan)?;
         for view in self.selected.views.iter().map(|view| plan.reads().readable(*view)) {
-            if let Some(key) = view.join_keys().into_iter().find(|key| self.column(key).is_none()) {
-                bail!("{}: add the column `{key}`, a join key of `{}`", self.path.display(), view.name());
-            }
+            self.key_columns(view)?;
         }
 
         self.rewrite_lists(plan)?;
@@ -484,7 +517,10 @@ fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
 
     for (source, partitions) in token.as_object().context(FORM)? {
         let id = plan.sources.id_of(source);
-        let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.sources.names()))?;
+        let id = id.with_context(|| match source.parse::<u32>() {
+            Ok(_) => "this is the token for `at_least`, which merges the offsets of all views; log the rows of the reply's spine() instead".to_owned(),
+            Err(_) => format!("there is no source `{source}`; available: {}", plan.sources.names()),
+        })?;
         for (number, next) in partitions.as_object().context(FORM)? {
             let partition = number.parse().ok().and_then(|number| PartitionId::of(id, number));
             vector.0.insert(partition.context(FORM)?, next.as_u64().context(FORM)?);

@@ -11,9 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_actors::training::{
-    HistoryFacts, QueryResult, ReplayCounts, TrainingMode, ViewEvents, VisibilityCutoff,
-};
+use featuregrid_actors::training::{HistoryFacts, QueryResult, ReplayCounts, TrainingMode, ViewEvents};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{MissingPolicy, Plan, ReadableView, ViewPlan};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -135,7 +133,7 @@ impl SummaryBuilder {
             }
             if let Some(last) = last_event(plan, view, facts) {
                 let queries = spine.rows.iter().filter_map(|row| row.query(read));
-                let without_token = queries.filter(|(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(_)));
+                let without_token = queries.filter(|(_, cutoff)| cutoff.known_at().is_some());
                 let quiet_until = last + usual_silence(plan, view, facts);
                 counts.after_events = without_token.filter(|(as_of, _)| *as_of > quiet_until).count();
             }
@@ -322,7 +320,7 @@ fn first_applied(view: &ViewPlan, mode: TrainingMode, facts: &HistoryFacts) -> O
 /// The evaluation times of the rows that know only what was applied before `time`.
 fn rows_known_before(spine: &Spine, read: usize, time: Timestamp) -> impl Iterator<Item = Timestamp> {
     let queries = spine.rows.iter().filter_map(move |row| row.query(read));
-    queries.filter(move |(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(at) if *at < time)).map(|(as_of, _)| as_of)
+    queries.filter(move |(_, cutoff)| cutoff.known_at().is_some_and(|at| at < time)).map(|(as_of, _)| as_of)
 }
 
 /// The period in which a topic may have events, but none of them has been applied yet. For example, if a cluster starts

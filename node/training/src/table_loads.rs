@@ -132,10 +132,10 @@ impl TableLoads {
             // A source with `row_key` has no row versions from before its first load. For other sources, `from` is
             // `Timestamp::MIN`, and no row is counted.
             let from = self.versions_from(plan, *id);
-            let lacks_versions = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff) {
+            let lacks_versions = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff.known_at()) {
                 // A row with offsets reproduces a served read, which saw no earlier versions either.
-                (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => false,
-                (TrainingMode::AsKnown, VisibilityCutoff::At(known)) => at.min(*known) < from,
+                (TrainingMode::AsKnown, None) => false,
+                (TrainingMode::AsKnown, Some(known)) => at.min(known) < from,
                 (TrainingMode::AsHappened, _) => at < from,
             };
             if let Some(rows) = count_rows(plan, spine, *id, lacks_versions) {

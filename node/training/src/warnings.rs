@@ -4,7 +4,9 @@ use featuregrid_actors::training::HistoryFacts;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::epoch;
+use featuregrid_protocol::value::ValueStatus;
 
+use crate::results::TrainingResults;
 use crate::spine::Spine;
 
 /// Warns if there are no records, or if more than 1 % of them are late.
@@ -22,6 +24,17 @@ pub(crate) fn about_erasures(plan: &Plan, facts: &HistoryFacts) -> impl Iterator
     facts.erased.iter().map(|(source, records)| {
         let name = &plan.sources[*source].name;
         format!("`{name}` has erased records ({records}), so values of other entities may differ from the served ones")
+    })
+}
+
+/// Warns if events of a spine arrived so late that no read at their time was possible any more.
+pub(crate) fn about_late_rows(spine: &Spine, results: &TrainingResults) -> Option<String> {
+    spine.event_source()?;
+    let is_late =
+        |row: &usize| results.columns.iter().any(|it| it.mark(*row).status() == Some(ValueStatus::OutOfRange));
+    let late = (0..results.rows()).filter(is_late).count();
+    (late > 0).then(|| {
+        format!("{late} rows are OUT_OF_RANGE, because their events arrived after much newer ones, as in a backlog; use `--known as-happened`")
     })
 }
 

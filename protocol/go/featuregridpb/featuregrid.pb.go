@@ -459,7 +459,13 @@ type GetFeaturesRequest struct {
 	// The `layout` of an earlier packed reply, whose `columns` the client still has.
 	KnownLayout uint64 `protobuf:"fixed64,12,opt,name=known_layout,json=knownLayout,proto3" json:"known_layout,omitempty"`
 	// The read is a test or a look, and does not count for `Admin.GetUsage`.
-	IsProbe       bool `protobuf:"varint,13,opt,name=is_probe,json=isProbe,proto3" json:"is_probe,omitempty"`
+	IsProbe bool `protobuf:"varint,13,opt,name=is_probe,json=isProbe,proto3" json:"is_probe,omitempty"`
+	// The caller's id for this call in the decision log of `service`, of at most 128 bytes. Do not hedge such a call.
+	DecisionId string `protobuf:"bytes,14,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
+	// The number of the first row in that log, if the rows of one decision are divided among several calls.
+	FirstRow uint32 `protobuf:"varint,15,opt,name=first_row,json=firstRow,proto3" json:"first_row,omitempty"`
+	// Return `spine`. Nodes of earlier releases ignore it.
+	WithSpine     bool `protobuf:"varint,16,opt,name=with_spine,json=withSpine,proto3" json:"with_spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -581,6 +587,27 @@ func (x *GetFeaturesRequest) GetKnownLayout() uint64 {
 func (x *GetFeaturesRequest) GetIsProbe() bool {
 	if x != nil {
 		return x.IsProbe
+	}
+	return false
+}
+
+func (x *GetFeaturesRequest) GetDecisionId() string {
+	if x != nil {
+		return x.DecisionId
+	}
+	return ""
+}
+
+func (x *GetFeaturesRequest) GetFirstRow() uint32 {
+	if x != nil {
+		return x.FirstRow
+	}
+	return 0
+}
+
+func (x *GetFeaturesRequest) GetWithSpine() bool {
+	if x != nil {
+		return x.WithSpine
 	}
 	return false
 }
@@ -1653,8 +1680,11 @@ type GetFeaturesResponse struct {
 	// The request values that the requested features need, and that nothing supplies. They are null. A client shows each
 	// name once.
 	MissingRequestValues []string `protobuf:"bytes,8,rep,name=missing_request_values,json=missingRequestValues,proto3" json:"missing_request_values,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// With `with_spine`, a JSON object for each entity from which a training set reproduces its values: the join keys,
+	// the request values, `as_of`, `control_index` and `tokens`. It is `null` if one name had two different values.
+	Spine         []string `protobuf:"bytes,9,rep,name=spine,proto3" json:"spine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetFeaturesResponse) Reset() {
@@ -1739,6 +1769,13 @@ func (x *GetFeaturesResponse) GetDeprecations() []string {
 func (x *GetFeaturesResponse) GetMissingRequestValues() []string {
 	if x != nil {
 		return x.MissingRequestValues
+	}
+	return nil
+}
+
+func (x *GetFeaturesResponse) GetSpine() []string {
+	if x != nil {
+		return x.Spine
 	}
 	return nil
 }
@@ -1911,7 +1948,11 @@ type PushRequest struct {
 	Delete bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
 	// Also return the requested views that do not take the event, as `push_returns: all` on the source does. Their keys
 	// are the event's fields. If the source has no field for such a key, the push is refused, and nothing is appended.
-	AllFeatures   bool `protobuf:"varint,9,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
+	AllFeatures bool `protobuf:"varint,9,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
+	// As in `GetFeaturesRequest`.
+	DecisionId string `protobuf:"bytes,10,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
+	// Return `spine` in `before` and `after`, with the keys and request values that were taken from the event.
+	WithSpine     bool `protobuf:"varint,11,opt,name=with_spine,json=withSpine,proto3" json:"with_spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2005,6 +2046,20 @@ func (x *PushRequest) GetDelete() bool {
 func (x *PushRequest) GetAllFeatures() bool {
 	if x != nil {
 		return x.AllFeatures
+	}
+	return false
+}
+
+func (x *PushRequest) GetDecisionId() string {
+	if x != nil {
+		return x.DecisionId
+	}
+	return ""
+}
+
+func (x *PushRequest) GetWithSpine() bool {
+	if x != nil {
+		return x.WithSpine
 	}
 	return false
 }
@@ -3635,7 +3690,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\tKeyColumn\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\x12\x14\n" +
-	"\x05nulls\x18\x03 \x03(\rR\x05nulls\"\xb6\x04\n" +
+	"\x05nulls\x18\x03 \x03(\rR\x05nulls\"\x93\x05\n" +
 	"\x12GetFeaturesRequest\x125\n" +
 	"\bentities\x18\x01 \x03(\v2\x19.featuregrid.v1.EntityKeyR\bentities\x12\x14\n" +
 	"\x05views\x18\x02 \x03(\tR\x05views\x12\x18\n" +
@@ -3651,7 +3706,12 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	" \x01(\bR\rpackedVectors\x12\x16\n" +
 	"\x06packed\x18\v \x01(\bR\x06packed\x12!\n" +
 	"\fknown_layout\x18\f \x01(\x06R\vknownLayout\x12\x19\n" +
-	"\bis_probe\x18\r \x01(\bR\aisProbeB\x0f\n" +
+	"\bis_probe\x18\r \x01(\bR\aisProbe\x12\x1f\n" +
+	"\vdecision_id\x18\x0e \x01(\tR\n" +
+	"decisionId\x12\x1b\n" +
+	"\tfirst_row\x18\x0f \x01(\rR\bfirstRow\x12\x1d\n" +
+	"\n" +
+	"with_spine\x18\x10 \x01(\bR\twithSpineB\x0f\n" +
 	"\r_as_of_microsB\x17\n" +
 	"\x15_max_staleness_micros\"\xe2\x01\n" +
 	"\x05Value\x12\x12\n" +
@@ -3719,7 +3779,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x14newest_events_micros\x18\x03 \x03(\x12R\x12newestEventsMicros\x12\x16\n" +
 	"\x06epochs\x18\x04 \x03(\x04R\x06epochs\x12\x16\n" +
 	"\x06tokens\x18\x05 \x03(\rR\x06tokens\x12)\n" +
-	"\x10staleness_micros\x18\x06 \x03(\x03R\x0fstalenessMicros\"\x82\x03\n" +
+	"\x10staleness_micros\x18\x06 \x03(\x03R\x0fstalenessMicros\"\x98\x03\n" +
 	"\x13GetFeaturesResponse\x129\n" +
 	"\bfeatures\x18\x01 \x03(\v2\x1d.featuregrid.v1.FeatureColumnR\bfeatures\x120\n" +
 	"\x05views\x18\x02 \x03(\v2\x1a.featuregrid.v1.ViewColumnR\x05views\x12#\n" +
@@ -3728,7 +3788,8 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\asources\x18\x05 \x03(\tR\asources\x126\n" +
 	"\x06packed\x18\x06 \x01(\v2\x1e.featuregrid.v1.PackedFeaturesR\x06packed\x12\"\n" +
 	"\fdeprecations\x18\a \x03(\tR\fdeprecations\x124\n" +
-	"\x16missing_request_values\x18\b \x03(\tR\x14missingRequestValues\"\xc7\x03\n" +
+	"\x16missing_request_values\x18\b \x03(\tR\x14missingRequestValues\x12\x14\n" +
+	"\x05spine\x18\t \x03(\tR\x05spine\"\xc7\x03\n" +
 	"\x0ePackedFeatures\x12\x1a\n" +
 	"\bentities\x18\x01 \x01(\rR\bentities\x12\x16\n" +
 	"\x06layout\x18\x02 \x01(\x06R\x06layout\x127\n" +
@@ -3752,7 +3813,7 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\x06FLOATS\x10\x03\x12\t\n" +
 	"\x05BOOLS\x10\x04\x12\v\n" +
 	"\aVECTORS\x10\x05\x12\t\n" +
-	"\x05OTHER\x10\x06\"\xb4\x02\n" +
+	"\x05OTHER\x10\x06\"\xf4\x02\n" +
 	"\vPushRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x15\n" +
@@ -3762,7 +3823,12 @@ const file_featuregrid_v1_featuregrid_proto_rawDesc = "" +
 	"\arequest\x18\x06 \x03(\v2\x1d.featuregrid.v1.RequestColumnR\arequest\x120\n" +
 	"\aheaders\x18\a \x03(\v2\x16.featuregrid.v1.HeaderR\aheaders\x12\x16\n" +
 	"\x06delete\x18\b \x01(\bR\x06delete\x12!\n" +
-	"\fall_features\x18\t \x01(\bR\vallFeaturesB\x06\n" +
+	"\fall_features\x18\t \x01(\bR\vallFeatures\x12\x1f\n" +
+	"\vdecision_id\x18\n" +
+	" \x01(\tR\n" +
+	"decisionId\x12\x1d\n" +
+	"\n" +
+	"with_spine\x18\v \x01(\bR\twithSpineB\x06\n" +
 	"\x04_key\"A\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +

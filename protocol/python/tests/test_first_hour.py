@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas as pd
 import pytest
-from harness import PATIENCE
+from harness import PATIENCE, wait_until
 
 import featuregrid as fg
 
@@ -58,8 +58,15 @@ def test_missing_file_is_a_warning_and_a_wrong_frame_an_error(tmp_path: Path) ->
 def test_missing_connection_is_named_by_the_start_and_by_a_read() -> None:
     with pytest.warns(fg.DataWarning, match="connection `exports`"):
         grid = fg.LocalNode(PAYMENTS + SHOPS, timeout=3)
-    with grid, pytest.raises(fg.Error, match="no connection `exports`"):
-        grid.get("shops", {"shop": "s1"})
+
+    def refusal() -> str:
+        with pytest.raises(fg.Error) as raised:
+            grid.get("shops", {"shop": "s1"})
+        return str(raised.value)
+
+    # A loader that starts again has no reason until its first attempt.
+    with grid:
+        wait_until(lambda: "no connection `exports`" in refusal())
 
 
 @pytest.mark.parametrize(
@@ -82,6 +89,12 @@ def test_import_into_an_empty_topic_ends_with_its_events() -> None:
 
         done = grid.push("payments", {"user": "u1", "ts": START + timedelta(hours=3)})
         assert grid.get("paid", {"user": "u1"}, at_least=done.token) == {"n": 4}
+
+
+def test_own_reads_of_a_local_node_are_no_reason_to_warn() -> None:
+    with fg.LocalNode(PAYMENTS, timeout=PATIENCE) as grid:
+        grid.get("paid", {"user": "u1"})
+        assert "anonymous" in grid.apply(PAYMENTS.replace("lifetime", "1h"))["warnings"][0]
 
 
 def test_sparse_events_look_like_no_missing_files() -> None:

@@ -7,14 +7,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{compile, document, draft, metadata, objects, redefinition, removal};
+use super::{compile, document, draft, label, metadata, objects, redefinition, removal};
 use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::limits::DEFINITIONS_BYTES_MAX;
-use crate::plan::{Plan, PlanMetadata};
+use crate::plan::{Plan, PlanMetadata, QualifiedName};
 use crate::yaml::YamlNode;
 
 #[derive(Clone, Copy, Debug)]
@@ -30,11 +30,21 @@ pub(super) struct EntryCompiler<'p> {
     pub(super) proposed_removals: Option<&'p BTreeSet<String>>,
     /// Whether the text is an excerpt of the definitions, in which any section may be missing.
     pub(super) is_part: bool,
+    /// The view and the result that are compiled as the label of a training set.
+    pub(super) label: Option<QualifiedName<'p>>,
 }
 
 impl<'p> EntryCompiler<'p> {
     pub(super) fn new(previous: Option<&'p Plan>, index: ControlIndex) -> Self {
-        Self { previous, index, level: FormatLevel::NEWEST, backfill: None, proposed_removals: None, is_part: false }
+        Self {
+            previous,
+            index,
+            level: FormatLevel::NEWEST,
+            backfill: None,
+            proposed_removals: None,
+            is_part: false,
+            label: None,
+        }
     }
 
     pub(super) fn compile(self, text: &str, file: &str) -> Result<Plan, DefinitionErrors> {
@@ -60,7 +70,10 @@ impl<'p> EntryCompiler<'p> {
         source: &SourceText<'_>,
         errors: &mut ErrorCollector,
     ) -> Option<Plan> {
-        let draft = draft::read(root, source, self.is_part, errors);
+        let mut draft = draft::read(root, source, self.is_part, errors);
+        if let Some(label) = self.label {
+            label::prepare(&mut draft, label);
+        }
         let metadata = Arc::new(metadata::read(root, &draft, errors));
         let plan = Plan { metadata, ..compile::plan(&draft, self.previous, self.index, self.backfill, errors)? };
         if let Some((previous, removals)) = self.previous.zip(self.proposed_removals) {

@@ -137,7 +137,12 @@ impl<'n> WrittenObject<'n> {
         let node = self.node;
         // `from` names the parent of a derived source, or the sink that another sink inherits from.
         let parent = if self.is_derived_source() { ObjectKind::Source } else { ObjectKind::Sink };
-        let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", parent)];
+        let keys = [
+            ("entity", ObjectKind::Entity),
+            ("source", ObjectKind::Source),
+            ("service", ObjectKind::Service),
+            ("from", parent),
+        ];
         let mut references: Vec<_> = keys
             .into_iter()
             .filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }))

@@ -97,8 +97,21 @@ impl ChangeRights<'_> {
         for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
             self.check_sink_results(served, target, sink)?;
             self.check_sink_source(served, target, sink)?;
+            self.check_decision_log(served, target, sink)?;
         }
         Ok(())
+    }
+
+    /// Checks that the caller may define the service whose calls a sink logs, because the log has the request values of
+    /// all its callers. An existing log of that service stays.
+    fn check_decision_log(self, served: &Plan, target: &Plan, sink: &SinkPlan) -> Result<(), String> {
+        let Some(log) = &sink.decision else { return Ok(()) };
+        let before = served.sink(&sink.name).and_then(|before| before.decision.as_ref());
+        let is_known = before.is_some_and(|before| before.service == log.service);
+        if is_known || self.define.covers(target, ObjectKind::Service, &log.service) {
+            return Ok(());
+        }
+        Err(format!("define service `{}`, whose calls sink `{}` logs", log.service, sink.name))
     }
 
     /// Checks that the caller may read the source of a sink that uses fields of events (`inputs`). An existing sink

@@ -21,7 +21,7 @@ use crate::diagnostics::suggest;
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::limits::DEFINITIONS_BYTES_MAX;
-use crate::plan::{ObjectKind, Plan};
+use crate::plan::{ObjectKind, Plan, QualifiedName, ViewPlan};
 use crate::yaml::{self, YamlNode};
 
 /// Submitted definitions, merged into the single text that a cluster stores. Plans are always compiled from that text.
@@ -176,6 +176,15 @@ impl DefinitionSet {
     /// an error.
     pub fn plan_at(&self, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
         self.compile(EntryCompiler { level, ..EntryCompiler::new(None, ControlIndex(0)) })
+    }
+
+    /// Like [`Self::plan`], but the rolling window of `label` is exact with any number of events.
+    pub fn plan_for_label(&self, label: QualifiedName<'_>) -> Result<Plan, DefinitionErrors> {
+        let mut plan =
+            self.compile(EntryCompiler { label: Some(label), ..EntryCompiler::new(None, ControlIndex(0)) })?;
+        let views = plan.views.iter().map(|view| ViewPlan { keeps_all_rows: view.name == label.view, ..view.clone() });
+        plan.views = Vec::from_iter(views).into();
+        Ok(plan)
     }
 
     /// Compiles the set as the next plan of a cluster at `level`.

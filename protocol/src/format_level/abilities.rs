@@ -135,4 +135,6 @@ impl FormatLevel {
     pub const LONG_SPLITS: Self = Self::UNDECIDED_FILTERS;
     /// The object store records which dead letters were replayed.
     pub const STORED_REPLAYS: Self = Self::FIVE;
+    /// A sink can log the calls of a service.
+    pub const DECISION_LOGS: Self = Self::FIVE;
 }

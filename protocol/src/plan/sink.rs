@@ -5,10 +5,12 @@
 //! body and request values.
 
 mod body;
+mod decision;
 mod destination;
 mod model;
 
 pub use self::body::{BodyTemplate, BodyValue};
+pub use self::decision::{DecisionLog, PushValues};
 pub use self::destination::{
     EntityKeyType, HttpDestination, KafkaDestination, RedisDestination, RedisLayout, SinkDestination, SinkFormat,
 };
@@ -54,6 +56,8 @@ pub struct SinkPlan {
     pub inexact_input: Option<SlotIndex>,
     /// Whether ingest pauses when the sink falls behind (`behind: pause`).
     pub pauses_ingest: bool,
+    /// Set for `trigger: decision`.
+    pub decision: Option<DecisionLog>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +65,8 @@ pub enum SinkTrigger {
     Event,
     Change,
     Read,
+    /// A read or a push that names the sink's service.
+    Decision,
     /// The sink has `every` and no other trigger.
     Interval,
 }
@@ -162,10 +168,10 @@ impl SinkPlan {
         self.views.iter().filter(|view| !view.is_joined)
     }
 
-    /// Whether the sink is driven by the event log, and so has a position in it. Only read sinks are not.
+    /// Whether the sink is driven by the event log, and so has a position in it. The others log calls.
     #[must_use]
     pub fn follows_log(&self) -> bool {
-        self.trigger != SinkTrigger::Read
+        !matches!(self.trigger, SinkTrigger::Read | SinkTrigger::Decision)
     }
 
     /// Whether a record replaces the previous one of its entity, and so must have the newest values.
@@ -191,7 +197,12 @@ impl SinkPlan {
 impl Plan {
     #[must_use]
     pub fn logs_reads(&self) -> bool {
-        self.sinks.iter().any(|sink| !sink.follows_log())
+        self.sinks.iter().any(|sink| sink.trigger == SinkTrigger::Read)
+    }
+
+    #[must_use]
+    pub fn logs_decisions(&self, service: &str) -> bool {
+        self.sinks.iter().filter_map(|sink| sink.decision.as_ref()).any(|log| log.service == service)
     }
 
     /// Whether the events of a source trigger any sink.

@@ -56,7 +56,11 @@ impl<'p> ErasureRules<'p> {
             }
         });
 
-        join_keys.chain(event_fields)
+        // The request values in a decision log may be named like the join keys of other views.
+        let inputs = sink.decision.iter().flat_map(|log| log.inputs.clone());
+        let logged = inputs.map(move |slot| SinkKey { slot, name: key_name(slot), field: None });
+
+        join_keys.chain(event_fields).chain(logged)
     }
 
     /// Whether a record with the slots of `sink` was evaluated or triggered before an erasure of one of its keys.

@@ -148,13 +148,18 @@ def check_explain_reply(world, turn):
         require(found.check.verdict == "equal" or is_excused, "explain --reply: not equal", details)
 
 
-def train(world, known, spine, views=None, events=None):
-    """Returns the rows and the report of a training set from the store, or from the files in `events`."""
+def train(world, known, spine, views=None, events=None, flags=()):
+    """Returns the rows and the report of a training set from the store, or from the files in `events`.
+
+    Without a spine, `flags` must choose the rows.
+    """
     deployment = world.deployment
     file, rows, output = (deployment.folder / name for name in ("training.yaml", "spine.jsonl", "training.jsonl"))
     file.write_text(world.text())
-    rows.write_text("".join(json.dumps(row) + "\n" for row in spine))
-    files = [file, "--events", *(events or [deployment.store]), "--spine", rows, "-o", output]
+    files = [file, "--events", *(events or [deployment.store]), "-o", output, *flags]
+    if spine is not None:
+        rows.write_text("".join(json.dumps(row) + "\n" for row in spine))
+        files += ["--spine", rows]
     flags = ["--known", known, "--full-names", "--incomplete", "refuse", "--threads", 1, "--report", "json"]
     if views or world.lookups:
         flags += ["--views", ",".join(views or world.model.definitions.views)]

@@ -14,6 +14,7 @@ from mock_registry import MockRegistry, avro_record, serialize_avro
 from servers import PROGRAM, ROOT, free_address, http_get, json_lines, run, until
 from spark_cluster import SHORT_LIVED_JAVA, install
 
+DISPUTES = "  disputes: { entity: user, source: payments, features: { count: { count: true, windows: [30d] } } }\n"
 SERVICE = "feature_services:\n  fraud_v1: { features: [user_spend:spend_24h] }\n"
 # The values of `spend_24h` for docs/examples/labels.csv.
 LABELLED_SPEND = [12.5, 8, 47.49]
@@ -171,7 +172,7 @@ def test_tables(servers, s3):
 
 def test_training_sets(servers, s3):
     with GuideReader(servers, "use/training-sets.md", {"s3://BUCKET": s3.url}) as guide:
-        guide.write("definitions.yaml", guide.read("definitions.yaml") + SERVICE)
+        guide.write("definitions.yaml", guide.read("definitions.yaml") + DISPUTES + SERVICE)
         guide.serve(f"--store {s3.url}/PREFIX --history-every 1s")
         label_the_present(guide, s3, "labels.parquet")
         guide.run("definitions >")
@@ -179,6 +180,8 @@ def test_training_sets(servers, s3):
         assert column(guide.folder / "table.parquet", "spend_24h") == [3]
         guide.run("--service")
         assert list(pd.read_parquet(guide.folder / "table.parquet")) == ["user_id", "as_of", "spend_24h"]
+        guide.shell(f"{guide.take('--spine-from')} --until {pd.Timestamp.now('UTC').isoformat()} --wait 5m")
+        assert pd.read_parquet(guide.folder / "table.parquet")["fraud"].isna().tolist() == [True]
         guide.write("payments/0.jsonl", guide.read("payments.jsonl"))
         guide.run("as-happened")
         assert column(guide.folder / "table.csv", "spend_24h") == LABELLED_SPEND

@@ -6,24 +6,22 @@
 //! A *joined view* is computed from several *stored views*. A *derived source* repeats the events of its *parent* with
 //! looked-up fields. A *cache* is a destination (Redis) that stores only the newest record of each key.
 
-use std::collections::BTreeMap;
-
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::{ConditionStage, ResultSlots, SinkTrigger, SinkView, SlotIndex};
-use featuregrid_protocol::plan::{ReadableView, RequestValue, ViewPlan};
+use featuregrid_protocol::plan::{RequestValue, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
-use serde_json::json;
 
-use super::SinkEvaluator;
+use super::{SinkEvaluator, TriggerOutcome};
 use crate::shard::ViewReading;
 use crate::sinks::encode::with_row;
+use crate::sinks::served_call::token_entry;
 
 impl SinkEvaluator {
     /// A record with only its keys and its time.
@@ -117,7 +115,7 @@ impl SinkEvaluator {
     }
 
     /// Converts a result for a slot, which stores a timestamp as an integer.
-    fn slot_value(result: Value) -> Value {
+    pub(super) fn slot_value(result: Value) -> Value {
         if let Value::Timestamp(at) = result { Value::Int(at.0.into()) } else { result }
     }
 
@@ -125,20 +123,9 @@ impl SinkEvaluator {
     /// slot. The slot holds a JSON object with one entry per view, and the first entry for a view stays.
     pub fn add_token(&self, record: &mut SinkRecord, read: usize, as_of: Timestamp, token: &OffsetVector) {
         let Some(slot) = self.sink.tokens else { return };
-        let offsets: BTreeMap<&str, BTreeMap<u32, Offset>> = match self.plan.reads().readable(read) {
-            ReadableView::Stored(view) => {
-                let of_source = token.0.iter().filter(|(partition, _)| partition.source() == view.source);
-                let by_partition = of_source.map(|(partition, next)| (partition.number(), *next)).collect();
-                BTreeMap::from([(&*self.plan.source_of(view).name, by_partition)])
-            }
-            ReadableView::Joined(_) => BTreeMap::new(),
-        };
-
         let known = if let Value::Text(json) = &record.values[slot] { serde_json::from_str(json).ok() } else { None };
         let mut tokens: serde_json::Map<_, _> = known.unwrap_or_default();
-        tokens
-            .entry(self.plan.reads().read_name(read))
-            .or_insert(json!({ "as_of": as_of.to_string(), "offsets": offsets }));
+        tokens.entry(self.plan.reads().read_name(read)).or_insert(token_entry(&self.plan, read, as_of, token));
         record.values[slot] = Value::Text(serde_json::Value::Object(tokens).to_string().into());
     }
 
@@ -187,6 +174,13 @@ impl SinkEvaluator {
             records.iter().map(|record| typed(record).unwrap_or_default()).collect()
         });
         columns.collect()
+    }
+
+    /// Applies the conditions to a record that logs a call, and so is complete from the start.
+    #[must_use]
+    pub fn filter_logged(&self, record: SinkRecord) -> TriggerOutcome {
+        let passes = self.passes(&record, ConditionStage::Event) && self.passes(&record, ConditionStage::Features);
+        if passes { TriggerOutcome::Record(record) } else { TriggerOutcome::Filtered }
     }
 
     /// Whether the record meets the conditions whose inputs become known at `stage`.

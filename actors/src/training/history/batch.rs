@@ -114,7 +114,7 @@ impl TrainingHistory {
             let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
             let row = Row { head: &head, id: event_id.as_ref(), ..row };
-            let visible_from = partition.visible_from(&row, applied_at);
+            let visible_from = partition.visible_from(offset, head.ts, applied_at);
             // Store the row if its entity may be queried.
             let is_repeated_replay = false;
             self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, is_repeated_replay);

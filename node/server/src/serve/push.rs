@@ -24,6 +24,7 @@ use std::time::Instant;
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::shard::ResultSelection;
+use featuregrid_actors::sinks::{CallKind, DecisionCall};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::convert::encode;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
@@ -41,10 +42,11 @@ use self::lateness::PushLateness;
 pub(super) use self::many::push_many;
 pub(super) use self::memory::limit_memory;
 use self::stage::PushStage;
+use super::decisions;
 use super::request_values::CallRequestValues;
 use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
-use super::response::{ReplyLayout, ReplyOptions};
+use super::response::{ReplyLayout, ReplyOptions, write_spine};
 use super::rights::{CallerRights, RecordRights};
 use super::service::{read_status, stalled_load};
 use crate::joins::{ReadConditions, ViewGroup};
@@ -56,6 +58,8 @@ struct PushRead<'a> {
     caller: &'a CallerIdentity,
     requested: &'a RequestedResults,
     service: &'a str,
+    decision_id: &'a str,
+    with_spine: bool,
     /// The read of the requested views that are returned.
     read: JoinedRead<'a>,
     /// The request values by view, for the reads before and after the event.
@@ -93,6 +97,7 @@ async fn push_in_stages(
     let plan = node.router.plan();
     let source = find_source(node, &plan, caller, &request.source)?;
     CallerRights::new(caller, &plan, &[AccessRole::Read]).require_read(&request.views, &[], &request.service)?;
+    decisions::check_id(&request.decision_id, &request.service).map_err(Status::invalid_argument)?;
     match plan.sources[source].kind {
         SourceKind::Table(_) | SourceKind::ChangingRows(..) => {
             return table::push(node, &plan, source, request, deadline, stage).await;
@@ -112,6 +117,9 @@ async fn push_in_stages(
     };
     let whole_read = JoinedRead::new(&plan, requested.selections());
     let views = whole_read.views();
+    if request.with_spine {
+        decisions::require_spine(&plan, caller, &views, /* is_push */ true)?;
+    }
     let request_values = CallRequestValues::sent(&plan, views.clone(), 1, &request.request)?;
     let returns = if request.all_features { PushReturns::All } else { plan.sources[source].push.returns };
     if returns == PushReturns::All {
@@ -144,6 +152,8 @@ async fn push_in_stages(
         caller,
         requested: &requested,
         service: &request.service,
+        decision_id: &request.decision_id,
+        with_spine: request.with_spine,
         read: joined_read,
         request_values: views.into_iter().zip(columns.iter().map(|values| values.repeated(2))).collect(),
         unsupplied,
@@ -263,7 +273,7 @@ fn group_by_key(
 async fn read_before_and_after(
     node: &Arc<Node>,
     plan: &Plan,
-    PushRead { caller, requested, service, read, request_values, unsupplied }: PushRead<'_>,
+    PushRead { caller, requested, service, decision_id, with_spine, read, request_values, unsupplied }: PushRead<'_>,
     decoded: &DecodedEvent,
     token: &OffsetVector,
     deadline: Instant,
@@ -294,6 +304,10 @@ async fn read_before_and_after(
         }
     }
 
+    let all_answers = AnswerColumns { selections: &selections, answers: &columns };
+    let served = decisions::served_call(plan, &groups, read.views(), &sent_in_read_order, all_answers);
+    node.sinks.log_decision(DecisionCall { id: decision_id, service, kind: CallKind::Push }, &served);
+
     let layout =
         ReplyLayout::new(plan, caller, ResolvedRead::of_read(plan, read, requested.clone()).of_service(service));
     layout.resolved.record_use(node, plan, caller);
@@ -307,6 +321,9 @@ async fn read_before_and_after(
         let mut reply = Vec::new();
         let options = ReplyOptions { needs_types: true, ..ReplyOptions::default() };
         layout.write(&mut reply, node, plan, answers, options, |name| unsupplied.contains(name));
+        if with_spine && row < served.rows() {
+            write_spine(&mut reply, &[served.spine_json(row)]);
+        }
         v1::GetFeaturesResponse::decode(reply.as_slice()).map_err(wire::malformed)
     });
     Ok((before?, after?))

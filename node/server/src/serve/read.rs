@@ -20,10 +20,11 @@ use prost::Message as _;
 use tonic::{Code, Status};
 
 pub(super) use self::grpc::handler;
+use super::decisions;
 use super::name_cache::NameCache;
 use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
-use super::response::{ReplyLayout, ReplyOptions};
+use super::response::{ReplyLayout, ReplyOptions, write_spine};
 use super::rights::CallerRights;
 use crate::node::Node;
 
@@ -97,9 +98,12 @@ impl ReadAttempt<'_> {
         }
         self.ticket.reserve(rows, resolved.size(self.options().width()))?;
 
+        let options = &self.request.options;
+        decisions::check_id(&options.decision_id, &resolved.service).map_err(Status::invalid_argument)?;
+        let needs_spine = options.with_spine || self.plan.logs_decisions(&resolved.service);
         // The futures are boxed, because each enclosing future would otherwise copy their state.
         let needs_named_keys =
-            !self.request.options.keys.is_empty() || resolved.has_joined_view || resolved.has_keyless_view;
+            !options.keys.is_empty() || resolved.has_joined_view || resolved.has_keyless_view || needs_spine;
         if needs_named_keys { Box::pin(named_keys::read(self)).await } else { Box::pin(entities::read(self)).await }
     }
 
@@ -127,7 +131,12 @@ impl ReadAttempt<'_> {
             .map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
     }
 
-    fn reply(&self, answers: AnswerColumns<'_>, is_unsupplied: impl Fn(&str) -> bool) -> Result<Vec<u8>, Status> {
+    fn reply(
+        &self,
+        answers: AnswerColumns<'_>,
+        spine: &[String],
+        is_unsupplied: impl Fn(&str) -> bool,
+    ) -> Result<Vec<u8>, Status> {
         let Self { node, plan, layout, .. } = *self;
         // The size of texts and lists is known only now, so their memory is reserved separately.
         let variable_bytes = layout.resolved.variable_bytes(answers);
@@ -135,6 +144,7 @@ impl ReadAttempt<'_> {
             .resolved
             .check_lists(answers, variable_bytes, self.options().width())
             .map_err(Status::invalid_argument)?;
+        let variable_bytes = variable_bytes + spine.iter().map(String::len).sum::<usize>();
         self.ticket.reserve_variable(variable_bytes)?;
 
         // Feed the statistics of feature health and of usage.
@@ -144,6 +154,9 @@ impl ReadAttempt<'_> {
         }
 
         let capacity = layout.capacity(answers.rows(), self.options()) + variable_bytes;
-        Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options(), is_unsupplied)))
+        Ok(grpc::framed(capacity, |out| {
+            layout.write(out, node, plan, answers, self.options(), is_unsupplied);
+            write_spine(out, spine);
+        }))
     }
 }

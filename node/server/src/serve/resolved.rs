@@ -30,7 +30,7 @@ const REPLY_BYTES_ON_ANY_NODE: usize = 64 << 20;
 pub(super) struct ResolvedRead {
     requested: RequestedResults,
     /// The name of the requested feature service, or empty if there is none.
-    service: String,
+    pub(super) service: String,
     /// The callers whose use of these features is already recorded in the current period.
     readers: RecentReaders,
     pub(super) read: PreparedRead,

@@ -31,6 +31,7 @@ const CONTROL_INDEX: u8 = 3;
 const SOURCES: u8 = 5;
 const DEPRECATIONS: u8 = 7;
 const MISSING_REQUEST_VALUES: u8 = 8;
+const SPINE: u8 = 9;
 /// The estimated overhead of a column or a view: field keys, lengths and a short token.
 const OVERHEAD_BYTES: usize = 16;
 
@@ -180,6 +181,13 @@ impl ReplyLayout {
         if let Some(packed) = packed {
             packed.finish(out);
         }
+    }
+}
+
+/// Appends the rows of a spine to a message that [`ReplyLayout::write`] has written.
+pub(super) fn write_spine(out: &mut Vec<u8>, rows: &[String]) {
+    for row in rows {
+        out.bytes(SPINE, row.as_bytes());
     }
 }
 

@@ -87,7 +87,7 @@ impl Sinks for SinkService {
         let name = request.into_inner().sink;
         let sink = Arc::clone(&self.evaluator(&name)?.sink);
         if !sink.follows_log() {
-            return Err(Status::invalid_argument(format!("sink `{name}` logs reads, which cannot be sent again")));
+            return Err(Status::invalid_argument(format!("sink `{name}` logs calls, which cannot be sent again")));
         }
 
         // From format level 3 on, the request is stored, and so survives a change of owner.

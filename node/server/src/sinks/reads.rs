@@ -1,4 +1,4 @@
-//! Feature logging for sinks with `trigger: read`: turns the values of a reply into sink records.
+//! Feature logging for sinks with `trigger: read` or `decision`: turns the values of a reply into sink records.
 //!
 //! Each row (entity) of a read yields at most one record for each such sink. A *selection* names a view and the results
 //! that the read has requested of it, and an *answer* has their values for one row. A record has one *slot* for each
@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use featuregrid_actors::shard::AnswerTable;
 use featuregrid_actors::shard::ResultSelection;
-use featuregrid_actors::sinks::{SinkEngine, SinkEvaluator, TriggerOutcome};
+use featuregrid_actors::sinks::{DecisionCall, ServedCall, SinkEngine, SinkEvaluator, TriggerOutcome};
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
+use featuregrid_protocol::plan::sink::{SinkPlan, SinkTrigger};
 use featuregrid_protocol::sinks::SinkRecord;
 use parking_lot::Mutex;
 
@@ -47,12 +47,11 @@ impl ReadLog {
         }
     }
 
-    /// The evaluators of the sinks that log reads, which are cached until the plan changes.
+    /// The evaluators of the sinks that log calls, which are cached until the plan changes.
     fn evaluators(&self, plan: &Plan) -> Vec<Arc<SinkEvaluator>> {
         let mut known = self.evaluators.lock();
         if known.first().is_none_or(|evaluator| evaluator.plan.index != plan.index) {
             let shared = Arc::new(plan.clone());
-            // Only the sinks with `trigger: read` do not follow the event log.
             let logs = plan.sinks.iter().filter(|sink| !sink.follows_log());
             *known = logs.map(|sink| Arc::new(SinkEvaluator::new(Arc::clone(&shared), Arc::clone(sink)))).collect();
         }
@@ -68,6 +67,22 @@ impl NodeSinks {
         self.log_read(plan, served, &answers.computed);
     }
 
+    /// Queues the records for the decision logs of the call's service, without waiting for any sink.
+    pub(crate) fn log_decision(&self, call: DecisionCall<'_>, served: &ServedCall<'_>) {
+        if !served.plan.logs_decisions(call.service) {
+            return;
+        }
+
+        let now = clock::wall();
+        let nonce = entropy::number();
+        for evaluator in self.reads.evaluators(served.plan) {
+            let outcomes = evaluator.log_decision(call, served, now, nonce);
+            if !outcomes.is_empty() {
+                self.reads.unsubmitted.lock().push((Arc::clone(&evaluator.sink), outcomes));
+            }
+        }
+    }
+
     /// Queues the records for a read, without waiting for any sink. `joined` has the results of joined views, by row.
     pub fn log_read<'a>(
         &self,
@@ -81,19 +96,13 @@ impl NodeSinks {
 
         let served: Vec<_> = served.into_iter().collect();
         let read_id = entropy::number();
-        for evaluator in self.reads.evaluators(plan) {
+        for evaluator in self.reads.evaluators(plan).into_iter().filter(|it| it.sink.trigger == SinkTrigger::Read) {
             let rows = 0..served.first().map_or(0, |views| views.keys.len());
             let records = rows.filter_map(|row| record(&evaluator, &served, joined, read_id, row));
-            let outcomes = records.map(|record| apply_conditions(&evaluator, record)).collect();
+            let outcomes = records.map(|record| evaluator.filter_logged(record)).collect();
             self.reads.unsubmitted.lock().push((Arc::clone(&evaluator.sink), outcomes));
         }
     }
-}
-
-fn apply_conditions(evaluator: &SinkEvaluator, record: SinkRecord) -> TriggerOutcome {
-    let passes =
-        evaluator.passes(&record, ConditionStage::Event) && evaluator.passes(&record, ConditionStage::Features);
-    if passes { TriggerOutcome::Record(record) } else { TriggerOutcome::Filtered }
 }
 
 /// The value of the join key `name` in an encoded key of the view, or `None` if the view has no such join key.

@@ -370,8 +370,8 @@ struct ReadHandler<'a> {
 }
 
 impl QueryHandler for ReadHandler<'_> {
-    fn request_values(&self, query: usize) -> TypedRequestColumns {
-        self.reads[query].sent.clone()
+    fn request_values(&self, queries: &[u32]) -> Vec<TypedRequestColumns> {
+        queries.iter().map(|query| self.reads[*query as usize].sent.clone()).collect()
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {

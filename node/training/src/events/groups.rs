@@ -137,7 +137,10 @@ fn earliest_needed(plan: &Plan, scope: &QueryScope, id: SourceId) -> Option<Time
         if plan.source_of(view).repeats_parent() { plan.sources.root_source(view.source) } else { view.source }
     };
     let views = plan.views.iter().filter(|view| feeding_source(view) == id);
-    let earliest = views.map(|view| scope.earliest_needed(view.source).unwrap_or(Timestamp::MIN)).min();
+    // The source of a spine needs no view.
+    let is_wanted = scope.earliest_needed(id) != Some(Timestamp::MAX) && !plan.sources[id].repeats_parent();
+    let sources = views.map(|view| view.source).chain(is_wanted.then_some(id));
+    let earliest = sources.map(|source| scope.earliest_needed(source).unwrap_or(Timestamp::MIN)).min();
     if earliest.is_some() {
         return earliest;
     }

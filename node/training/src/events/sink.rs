@@ -9,9 +9,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anyhow::bail;
 use featuregrid_actors::decode::{DecodedField, InputReport, RecordDecoder};
 use featuregrid_actors::derived::PrematureLookups;
-use featuregrid_actors::training::{ClockAdvance, DraftBatch, HistoryFacts, RowBuckets, TrainingHistory};
+use featuregrid_actors::training::{
+    ClockAdvance, DraftBatch, EventCollector, HistoryFacts, RowBuckets, TrainingHistory,
+};
 use featuregrid_archive::FilledLookups;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -77,6 +80,7 @@ pub(crate) struct EventSink<'a> {
     /// For each gap in the input, its source and the time of the newest missing event.
     missing: Vec<(SourceId, Timestamp)>,
     take_advances: Box<TakeAdvances<'a>>,
+    collected_bytes_max: usize,
 }
 
 impl<'a> EventSink<'a> {
@@ -93,12 +97,28 @@ impl<'a> EventSink<'a> {
             findings: EventFindings::default(),
             missing: Vec::new(),
             take_advances: Box::new(take_advances),
+            collected_bytes_max: usize::MAX,
         }
     }
 
     /// The plan for decoding, which may have only some views of the plan that the files are read with.
     pub(super) fn plan(&self) -> &Arc<Plan> {
         self.history.plan()
+    }
+
+    /// A draft lacks the fields that the rows of a spine need.
+    pub(super) fn wants_drafts(&self) -> bool {
+        self.history.collector.is_none()
+    }
+
+    /// Makes the events rows of a spine, within `memory` bytes.
+    pub(crate) fn collect_rows(&mut self, collector: EventCollector, memory: usize) {
+        self.history.collector = Some(collector);
+        self.collected_bytes_max = memory;
+    }
+
+    pub(crate) fn take_collector(&mut self) -> Option<EventCollector> {
+        self.history.collector.take()
     }
 
     /// A source, and the derived ones that get its records.
@@ -154,6 +174,11 @@ impl<'a> EventSink<'a> {
         self.progress.records.add(block.row_count() as u64);
         for (partition, advances) in self.history.take_advances() {
             (self.take_advances)(partition, advances)?;
+        }
+        if self.history.collector.as_ref().is_some_and(|rows| rows.bytes() > self.collected_bytes_max) {
+            bail!(
+                "the rows of --spine-from do not fit into memory; divide them with --from and --until, or increase --memory"
+            );
         }
         Ok(self.history.spill_if_full()?)
     }

@@ -111,5 +111,6 @@ fn results_of_row<'s>(plan: &Plan, set: &'s TrainingSet, row: usize) -> (Vec<Str
         |view: &usize| set.answers.of_view(*view).iter().any(|column| column.mark(row).status().is_some());
     let views: Vec<usize> = (0..plan.reads().readable_views().count()).filter(is_requested).collect();
     let names = plan.reads().result_names(&views, set.spine.added.has_full_names).into_iter().flatten();
-    names.zip(views.iter().flat_map(|view| set.answers.of_view(*view))).unzip()
+    let labels = set.answers.labels().iter().map(|column| (column.name.clone(), column));
+    names.zip(views.iter().flat_map(|view| set.answers.of_view(*view))).chain(labels).unzip()
 }

@@ -130,7 +130,8 @@ pub(super) fn in_zone(mut value: TypedRequestValue, zone: &str) -> TypedRequestV
     value
 }
 
-fn parse_time(text: &str, zone: Option<&str>) -> anyhow::Result<Timestamp> {
+/// Parses a time as text. `zone` applies if it has no offset.
+pub fn parse_time(text: &str, zone: Option<&str>) -> anyhow::Result<Timestamp> {
     let with_offset = Timestamp::parse(text).or_else(|error| civil::parse_exported(text).ok_or(error));
     // Without a zone, parsing as UTC only serves to give better advice.
     with_offset.or_else(|error| match civil::parse(text, zone.unwrap_or("UTC")) {

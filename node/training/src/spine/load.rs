@@ -40,6 +40,16 @@ pub(super) struct SpineOrigin {
 }
 
 impl SpineOrigin {
+    /// For rows that come from no file.
+    pub(super) fn named(name: PathBuf, rows: usize) -> Self {
+        Self { files: vec![(0, name)], rows, ..Self::default() }
+    }
+
+    /// The origin of another spine with the same rows.
+    pub(super) fn locations(&self) -> Self {
+        Self { files: self.files.clone(), lines: self.lines.clone(), rows: self.rows, ..Self::default() }
+    }
+
     pub(super) fn location(&self, row: usize) -> RowLocation<'_> {
         let (first, path) = &self.files[self.files.partition_point(|(first, _)| *first <= row) - 1];
         self.lines.get(row).map_or(RowLocation::Row(path, row - first), |line| RowLocation::Line(path, *line))

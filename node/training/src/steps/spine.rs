@@ -90,7 +90,7 @@ impl StepTask<'_> {
                 VisibilityCutoff::Token(token) => {
                     VisibilityCutoff::Token(self.plan.sources.token_of(source, token).into_owned())
                 }
-                VisibilityCutoff::At(_) => cutoff.clone(),
+                VisibilityCutoff::At(_) | VisibilityCutoff::Event(_) => cutoff.clone(),
             };
 
             // The clock is the newest event time that the query can see. Only the mode that reproduces served values

@@ -25,6 +25,8 @@ type command struct {
 	AsOfMicros     *int64            `json:"as_of_micros"`
 	AtLeast        featuregrid.Token `json:"at_least"`
 	Threads, Reads int
+	DecisionID     string `json:"decision_id"`
+	WithSpine      bool   `json:"with_spine"`
 
 	Source, Payload string
 	Views           []string
@@ -43,6 +45,7 @@ func (c command) context() (context.Context, context.CancelFunc) {
 
 func (c command) readRequest() featuregrid.ReadRequest {
 	request := featuregrid.ReadRequest{Features: c.Features, Service: c.Service, Keys: c.Keys, AtLeast: c.AtLeast}
+	request.DecisionID, request.WithSpine = c.DecisionID, c.WithSpine
 	request.RequestByRow = map[string]any{}
 	for name, values := range c.Request {
 		request.RequestByRow[name] = plainValues(values)
@@ -60,6 +63,8 @@ func (c command) pushRequest() featuregrid.PushRequest {
 		Views:       c.Views,
 		Service:     c.Service,
 		AllFeatures: c.AllFeatures,
+		DecisionID:  c.DecisionID,
+		WithSpine:   c.WithSpine,
 		Request:     map[string]any{},
 	}
 	for name, values := range c.Request {

@@ -107,7 +107,10 @@ func (d *driver) read(c command) (cases.Object, error) {
 	answer["flag_matrix"] = flags
 	answer["is_exact"] = batch.RequireExact() == nil
 	answer["missing_request_values"] = cases.List(batch.MissingRequestValues())
-	return answer, nil
+	if c.WithSpine {
+		answer["spine"], err = batch.Spine()
+	}
+	return answer, err
 }
 
 func (d *driver) push(c command) (cases.Object, error) {
@@ -120,5 +123,8 @@ func (d *driver) push(c command) (cases.Object, error) {
 	answer := cases.Push(result)
 	answer["omitted_views"] = cases.List(result.OmittedViews)
 	answer["missing_request_values"] = cases.List(result.After.MissingRequestValues())
-	return answer, nil
+	if c.WithSpine {
+		answer["spine"], err = result.Before.Spine()
+	}
+	return answer, err
 }

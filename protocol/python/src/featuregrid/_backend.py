@@ -82,8 +82,9 @@ class Backend(Protocol):
 
 
 class ClusterBackend:
-    def __init__(self, nodes: NodePool, exact: bool) -> None:
+    def __init__(self, nodes: NodePool, exact: bool, *, is_shared: bool = True) -> None:
         self._nodes = nodes
+        self._is_shared = is_shared
         self._exact = exact
         self._catalog: Catalog | None = None
         self._deprecations = Deprecations()
@@ -152,7 +153,7 @@ class ClusterBackend:
         return TableLoad(*counts, stale_rows=reply.stale_rows, warnings=tuple(reply.warnings))
 
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
-        return _changes.apply(self._nodes, request, show, context)
+        return _changes.apply(self._nodes, request, show, context, is_shared=self._is_shared)
 
     def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]:
         return _changes.plan(self._nodes, request, context)

@@ -58,7 +58,8 @@ class ClusterCall:
         future = self._nodes.start(address, self._method, self._request, self._context.remaining(), blocks)
         future.add_done_callback(lambda _: self._context.wake())
         self._running[address] = future
-        can_hedge = self._untried and len(self._running) == 1
+        # Both nodes would log a decision, possibly with different values.
+        can_hedge = self._untried and len(self._running) == 1 and not getattr(self._request, "decision_id", "")
         self._hedge_at = time.monotonic() + HEDGE_SECONDS if can_hedge else math.inf
 
     def _poll(self) -> Message | None:

@@ -35,6 +35,7 @@ _DERIVED_LEVEL = 4
 _SOURCES_LEVEL = 5
 # What the errors of a node call them.
 _ALL_FILES = "the definitions"
+_READ_ANONYMOUSLY = "read in the last seven days by anonymous"
 _POLL_SECONDS = 0.2
 # The node gives up when an activation has made no progress for this long.
 _STALL_SECONDS = 60
@@ -95,11 +96,15 @@ def plan(nodes: NodePool, request: ApplyRequest, context: CallContext) -> Steps[
     return _report((yield from _send(nodes, request, context, dry_run=True)))
 
 
-def apply(nodes: NodePool, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
+def apply(
+    nodes: NodePool, request: ApplyRequest, show: ShowProgress, context: CallContext, *, is_shared: bool
+) -> Steps[dict[str, Any]]:
+    """Unless the cluster `is_shared`, its anonymous reads are the caller's own, and need no warning."""
     reply = yield from _send_in_turn(nodes, request, show, context)
     index = (yield from follow(nodes, reply.control_index, show, context)) if reply.backfills else reply.control_index
     for warning in reply.warnings:
-        warn(warning)
+        if is_shared or not warning.endswith(_READ_ANONYMOUSLY):
+            warn(warning)
     return {"control_index": index, **_report(reply)}
 
 

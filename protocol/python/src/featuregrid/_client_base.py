@@ -21,7 +21,7 @@ from ._program import JSON, flags
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._request_values import program_text, shared_values
-from ._requests import ReadRequest
+from ._requests import DecisionId, ReadRequest
 from ._scratch import scratch_folder
 from ._streams import library_of
 from ._tables import InputTable, Table
@@ -38,6 +38,7 @@ class ReadOptions(TypedDict, total=False):
     as_of: Time | None
     at_least: Token | None
     max_staleness: Duration | None
+    decision_id: DecisionId | None
     timeout: Duration | None
 
 

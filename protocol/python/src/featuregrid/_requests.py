@@ -4,11 +4,12 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
+from uuid import UUID
 
 from ._batch import Batch, Token
 from ._catalog import Catalog, Requested, Selection
 from ._column_dict import dict_table
-from ._encoding import event_json, key_texts, plain
+from ._encoding import event_json, key_text, key_texts, plain
 from ._read_parts import is_shared, split_rows
 from ._request_values import convert_request, request_columns, shared_values
 from ._schema import ResultType
@@ -26,6 +27,7 @@ class NamedValues(Protocol):
 
 
 Event: TypeAlias = NamedValues | str | bytes
+DecisionId: TypeAlias = str | int | UUID
 
 # A node of an earlier release ignores `nulls`, and does not find this key.
 _NULL_KEY = "\0null"
@@ -40,11 +42,13 @@ class ReadRequest:
     at_least: Token | None = None
     max_staleness: Duration | None = None
     full_names: bool = False
+    decision_id: DecisionId | None = None
 
     def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
         selection = catalog.select(self.features, self.full_names)
         if not selection.columns:
             raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
+        _check_decision_id(self.decision_id, selection)
         table = self.entities if isinstance(self.entities, InputTable) else dict_table(self.entities, selection)
         inputs = _request_values(self.request, selection, len(table))
         overrides = {key: inputs[key] for key in selection.keys if key in inputs}
@@ -63,6 +67,8 @@ class ReadRequest:
         options |= {"service": selection.service} if selection.service else {"features": selection.references}
         if selection.has_vectors:
             options["packed_vectors"] = True
+        if self.decision_id is not None:
+            options["decision_id"] = key_text(plain(self.decision_id))
         request_values = batch.request_values()
         for rows in split_rows(batch):
             part = slice(rows.start, rows.stop)
@@ -71,7 +77,7 @@ class ReadRequest:
             else:
                 options["entities"] = [{}] * len(rows)
             request = _wire_columns(selection, {name: values[part] for name, values in request_values.items()})
-            yield GET_FEATURES.request(request=request, **options), len(rows)
+            yield GET_FEATURES.request(request=request, first_row=rows.start, **options), len(rows)
 
     def _options(self) -> dict[str, Any]:
         options: dict[str, Any] = {}
@@ -97,9 +103,11 @@ class PushRequest:
     headers: Mapping[str, str | bytes] | None = None
     deletes: bool = False
     all_features: bool = False
+    decision_id: DecisionId | None = None
 
     def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
         selection = catalog.select(self.features)
+        _check_decision_id(self.decision_id, selection)
         return Batch(selection, 1, _request_values(self.request, selection, 1), catalog.control_index, exact)
 
     def message(self, catalog: Catalog) -> Message:
@@ -114,6 +122,7 @@ class PushRequest:
             views=[] if batch.selection.service else [view.name for view in batch.selection.views],
             request=_wire_columns(batch.selection, batch.inputs),
             all_features=self.all_features and bool(batch.selection.views),
+            decision_id="" if self.decision_id is None else key_text(plain(self.decision_id)),
         )
 
     def payload(self) -> bytes:
@@ -141,6 +150,11 @@ class PushRequest:
         except (ValueError, LookupError, TypeError):
             return None
         return value
+
+
+def _check_decision_id(decision_id: DecisionId | None, selection: Selection) -> None:
+    if decision_id is not None and not selection.service:
+        raise InvalidRequest("`decision_id` is only logged for a feature service; pass `service`, or no id")
 
 
 def _key_column(name: str, keys: list[str | None]) -> dict[str, Any]:

@@ -21,8 +21,8 @@ from .errors import Error, InvalidRequest
 _WRITE_HISTORY_SECONDS = 30
 
 
-def program_flags(known: str, incomplete: str, lists: str, **others: object) -> list[str]:
-    if known not in ("as-known", "as-happened"):
+def program_flags(known: str | None, incomplete: str, lists: str, **others: object) -> list[str]:
+    if known not in (None, "as-known", "as-happened"):
         raise InvalidRequest(f'`known` is {known!r}; use "as-known" or "as-happened"')
     if incomplete not in ("refuse", "allow"):
         raise InvalidRequest(f'`incomplete` is {incomplete!r}; use "refuse" or "allow"')

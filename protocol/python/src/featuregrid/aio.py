@@ -26,7 +26,7 @@ from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
-from ._requests import Event, PushRequest
+from ._requests import DecisionId, Event, PushRequest
 from ._sources import ResumedSource, ResumeOptions, SourceNames, SourceState
 from ._tables import Table
 from ._times import Duration, Time
@@ -72,11 +72,13 @@ class AsyncClient(ClientBase):
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
         all_features: bool = False,
+        decision_id: DecisionId | None = None,
         timeout: Duration | None = None,
     ) -> PushResult:
         """See `Client.push`. A cancelled push may have appended its event."""
+        wanted = requested(features, service)
         push = PushRequest(
-            source, event, requested(features, service), request, key, headers, all_features=all_features
+            source, event, wanted, request, key, headers, all_features=all_features, decision_id=decision_id
         )
         return await run_async(partial(self._backend.push, push), self._seconds(timeout))
 

@@ -25,7 +25,7 @@ from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
-from ._requests import Event, PushRequest
+from ._requests import DecisionId, Event, PushRequest
 from ._sources import ResumedSource, ResumeOptions, SourceNames, SourceState
 from ._tables import Table
 from ._times import Duration, Time
@@ -71,6 +71,8 @@ class Client(ClientBase):
             as_of: The evaluation time of all rows. Default: now.
             at_least: The token of a push or read. The read waits for state that includes it.
             max_staleness: Seconds. The read waits for state that is at most this old.
+            decision_id: Your id for this call in the decision log of `service`. Such a read is sent to a second node
+                only if the first one fails.
             timeout: Seconds. Default: that of the client.
         """
         timeout = self._seconds(options.pop("timeout", None))
@@ -87,21 +89,23 @@ class Client(ClientBase):
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
         all_features: bool = False,
+        decision_id: DecisionId | None = None,
         timeout: Duration | None = None,
     ) -> PushResult:
         """Appends one event, a dict, a pandas Series or a payload, and returns `features` before and after it.
 
         After an error, `Error.outcome` tells whether the event may have been appended. Such an event is sent again only
         if its JSON has the `event_id` of its source. `key` selects the partition; the default is the join key.
-        `service` is as in `get`. A row of a table, or of a source with `row_key`, is only appended; `sync_table`
-        waits until it is served.
+        `service` and `decision_id` are as in `get`. A row of a table, or of a source with `row_key`, is only appended;
+        `sync_table` waits until it is served.
 
         The result lacks the views that do not accept the event, unless the source has `push_returns: all` or the call
         has `all_features`. Such views are then read with the event's fields as keys. A request value that is not in
         `request` is the join key of its name, or else the event's declared field of that name.
         """
+        wanted = requested(features, service)
         push = PushRequest(
-            source, event, requested(features, service), request, key, headers, all_features=all_features
+            source, event, wanted, request, key, headers, all_features=all_features, decision_id=decision_id
         )
         return run_blocking(partial(self._backend.push, push), self._seconds(timeout))
 

@@ -360,7 +360,9 @@ class ServiceDict(TypedDict, total=False):
 SinkDict = TypedDict(
     "SinkDict",
     {
-        "trigger": 'Literal["event", "change", "read"]',
+        "trigger": 'Literal["event", "change", "read", "decision"]',
+        "service": 'str',
+        "push_values": 'Literal["before", "after"]',
         "every": 'Duration',
         "wait": 'Duration',
         "from": 'str',

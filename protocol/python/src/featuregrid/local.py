@@ -94,7 +94,7 @@ class LocalNode(Client):
             self.feast: str | None = addresses["feast"] and f"http://{addresses['feast']}"
             self.store = str(values["store"])
             nodes = NodePool([self.address], _NoCredentials(), False, self._client_name)
-            self._backend = ClusterBackend(nodes, is_exact(decimals))
+            self._backend = ClusterBackend(nodes, is_exact(decimals), is_shared=False)
             stack.callback(self._backend.close)
             for view in views:
                 if view["files"] and view["files"]["connection"] in named:

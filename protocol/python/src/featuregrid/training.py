@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
+from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, cast, overload
 
 from ._catalog import Features
 from ._definition_set import DefinitionSet, Variables
@@ -15,13 +16,14 @@ from ._encoding import plain
 from ._program import PROGRESS_LINES, flags, run_program
 from ._progress import ShowProgress, progress_bar
 from ._scratch import scratch_folder
-from ._streams import ArrowStream
+from ._streams import ArrowStream, library_of
 from ._tables import InputTable, Table
-from ._times import Duration
+from ._times import Duration, Time, from_micros, to_micros
 from ._training_options import begin_waiting, program_flags, served_version, wait_flags, wanted_features
 from ._values import Decimals, is_exact
 from .client import Client
 from .definitions import Definitions, catalog_in, load, run_check
+from .errors import InvalidRequest
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -49,10 +51,17 @@ class EvaluateOptions(TypedDict, total=False):
     decimal_mark: Literal["point", "comma"] | None
     date_order: Literal["month-first", "day-first"] | None
     zone: str | None
+    spine_from: str | None
+    own_event: Literal["exclude", "include"] | None
+    start: Time | None
+    until: Time | None
+    where: str | None
+    labels: Mapping[str, str] | None
+    labels_until: Time | None
 
 
 class TrainingOptions(EvaluateOptions, total=False):
-    known: Literal["as-known", "as-happened"]
+    known: Literal["as-known", "as-happened"] | None
     memory: str | None
     threads: int | None
     wait: Duration | None
@@ -62,7 +71,10 @@ class TrainingOptions(EvaluateOptions, total=False):
 
 @overload
 def training_set(
-    definitions: Definitions, events: Any, spine: str | os.PathLike[str] | LazyFrame, **options: Unpack[TrainingOptions]
+    definitions: Definitions,
+    events: Any,
+    spine: str | os.PathLike[str] | LazyFrame | None = None,
+    **options: Unpack[TrainingOptions],
 ) -> Any: ...
 
 
@@ -81,12 +93,12 @@ def training_set(
 def training_set(
     definitions: Definitions,
     events: Any,
-    spine: Any,
+    spine: Any = None,
     *,
     features: Features | None = None,
     service: str | None = None,
     variables: Variables | None = None,
-    known: Literal["as-known", "as-happened"] = "as-known",
+    known: Literal["as-known", "as-happened"] | None = None,
     as_of_column: str = "as_of",
     full_names: bool = False,
     status: bool = True,
@@ -102,6 +114,13 @@ def training_set(
     decimal_mark: Literal["point", "comma"] | None = None,
     date_order: Literal["month-first", "day-first"] | None = None,
     zone: str | None = None,
+    spine_from: str | None = None,
+    own_event: Literal["exclude", "include"] | None = None,
+    start: Time | None = None,
+    until: Time | None = None,
+    where: str | None = None,
+    labels: Mapping[str, str] | None = None,
+    labels_until: Time | None = None,
 ) -> Any:
     """Returns a copy of the spine with a column NAME and NAME__status for each feature, and the column `flags`.
 
@@ -126,6 +145,7 @@ def training_set(
         features, service: As in `Client.get`. Default: all views whose join keys the spine has, in order of name.
         variables: The values of the variables that the definitions declare.
         known: "as-known" counts the events that a read saw at the time, "as-happened" all events before `as_of`.
+            Default: "as-known", but with `spine_from` "as-happened" if no event has an arrival.
         as_of_column: The column of the spine that has the times.
         full_names: As in `Client.get`.
         status: False leaves out the statuses and the flags.
@@ -143,24 +163,50 @@ def training_set(
         date_order: That of dates such as 3/5/2026 in those files. Default: what each column shows.
         zone: That of the times without one in frames, files and the spine, for example "Europe/Berlin". The `zone` of
             a field takes precedence. Parquet files stay in UTC, with a warning, if `zone` may be meant for other input.
+        spine_from: Instead of `spine`, a source with a row for each of its events. The result has the declared fields,
+            `event_timestamp`, `as_of`, `partition` and `offset`, in order of time. It is a frame of the same library as
+            those events, or else of pandas.
+        own_event: With `spine_from`, whether the values of a row "include" its own event. Default: "exclude".
+        start, until: With `spine_from`, the first time of the rows, and their end. Earlier events still count.
+        where: With `spine_from`, a condition on the fields of the rows, for example "amount > 0".
+        labels: Further columns, such as `{"fraud": "disputes:count_30d"}`. Each has a feature over the rolling window
+            that begins at the row's time, and is null until its source is complete beyond that window.
+        labels_until: The time until which the events of the labels are complete. Default: the end of the event history,
+            or the newest event in the files or frames.
     """
     # Imported late, because reads must work without pyarrow.
     optional_import("pyarrow")
     from ._offline.events import event_arguments
     from ._offline.output import AddedColumns
-    from ._offline.spine import FileSpine, FrameSpine, Spine, SpineOptions
+    from ._offline.spine import EventSpine, FileSpine, FrameSpine, Spine, SpineOptions, find_labels
+
+    if (spine is None) == (spine_from is None):
+        raise InvalidRequest("pass either `spine`, or `spine_from` with the source whose events are the rows")
+    times = {"from": _time_text(start, "start", zone), "until": _time_text(until, "until", zone)}
+    event_flags = flags(own_event=own_event, where=where, **times)
+    if spine_from is None and event_flags:
+        raise InvalidRequest("`own_event`, `start`, `until` and `where` need `spine_from`; filter the spine instead")
+    if spine_from is None:
+        known = known or "as-known"
 
     options = program_flags(known, incomplete, lists, allow_gap=allow_gap, memory=memory, threads=threads)
     options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone, progress="json")
-    added = AddedColumns(prefix, is_exact(decimals), status)
-    table = None if isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)
+    options += flags(labels_until=_time_text(labels_until, "labels_until", zone))
+    options += [f"--label={name}={reference}" for name, reference in (labels or {}).items()]
+    table = None if spine is None or isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)
     active = load(definitions, variables)
     loaded = _served_version(definitions, table) or active
     catalog = catalog_in(run_check("validate", loaded))
-    wanted = SpineOptions(wanted_features(features, service), full_names, as_of_column)
+    wanted = SpineOptions(
+        wanted_features(features, service), full_names, as_of_column, find_labels(labels or {}, catalog)
+    )
+    added = AddedColumns(prefix, is_exact(decimals), status, wanted.labels)
     rows: Spine
-    if table is None:
-        rows = FileSpine(os.fspath(spine), catalog, wanted)
+    if spine_from is not None:
+        own = events.get(catalog.source(spine_from).parent or spine_from) if isinstance(events, Mapping) else events
+        rows = EventSpine(spine_from, event_flags, catalog, wanted, library_of(own), added.exact)
+    elif table is None:
+        rows = FileSpine(os.fspath(cast("str | os.PathLike[str]", spine)), catalog, wanted)
     else:
         rows = FrameSpine(table, catalog, wanted)
         added.check_names(table, rows.selection)
@@ -168,10 +214,10 @@ def training_set(
 
     with scratch_folder() as folder, progress_bar(progress, "reading the spine", "rows") as show:
         files = loaded.write(folder / "definitions")
-        output = folder / "output.parquet"
+        output = folder / "output.arrows"
         options += flags(output=output) + loaded.flags()
         options += flags(shared_zone=rows.has_used_zone)
-        options += event_arguments(events, catalog, rows, known == "as-known", zone, folder, show)
+        options += event_arguments(events, catalog, rows, known and known == "as-known", zone, folder, show)
         if (of_spine := rows.arguments(folder)) is None:
             return added.add_to(rows, None)
         report = run_program("training-set", str(files), *of_spine, *options, on_line=partial(_show, show))
@@ -181,7 +227,10 @@ def training_set(
 
 @overload
 def evaluate(
-    definitions: Definitions, events: Any, spine: str | os.PathLike[str] | LazyFrame, **options: Unpack[EvaluateOptions]
+    definitions: Definitions,
+    events: Any,
+    spine: str | os.PathLike[str] | LazyFrame | None = None,
+    **options: Unpack[EvaluateOptions],
 ) -> Any: ...
 
 
@@ -193,9 +242,13 @@ def evaluate(definitions: Definitions, events: Any, spine: SpineT, **options: Un
 def evaluate(definitions: Definitions, events: Any, spine: ArrowStream, **options: Unpack[EvaluateOptions]) -> Any: ...
 
 
-def evaluate(definitions: Definitions, events: Any, spine: Any, **options: Unpack[EvaluateOptions]) -> Any:
+def evaluate(definitions: Definitions, events: Any, spine: Any = None, **options: Unpack[EvaluateOptions]) -> Any:
     """Tries definitions on events, without a node. This is `training_set` with `known="as-happened"`."""
     return training_set(definitions, events, spine, known="as-happened", **options)
+
+
+def _time_text(time: Time | None, name: str, zone: str | None) -> str | None:
+    return None if time is None else from_micros(to_micros(plain(time), name, zone)).isoformat()
 
 
 def _show(show: ShowProgress, line: str) -> None:

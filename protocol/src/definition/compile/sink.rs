@@ -13,11 +13,11 @@ use super::fields::FieldResolver;
 use crate::definition::draft::sink::{RecordDraft, SinkDraft, SinkOrigin};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::LocatedText;
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::limits::SINKS_MAX;
 use crate::mutations::{Mutation, enabled};
-use crate::plan::sink::{SinkInterval, SinkPlan};
-use crate::plan::{Plan, ServiceResult};
+use crate::plan::sink::{SinkInterval, SinkPlan, SinkTrigger};
+use crate::plan::{Plan, ServiceResult, ViewPlan};
 use crate::position::{ActivationPoint, OffsetVector};
 use crate::time::Span;
 
@@ -95,23 +95,22 @@ fn resolve(
 ) -> Option<SinkPlan> {
     let mut features = Vec::new();
     for entry in &record.features {
+        if record.trigger == SinkTrigger::Decision && plan.service(&entry.value).is_none() {
+            let known = plan.services.iter().map(|service| service.name.as_str());
+            let message = format!("there is no feature service {}", quoted(&entry.value));
+            errors.add_unknown(entry.at, message, &entry.value, known);
+            return None;
+        }
         features.extend(results(entry, plan, errors).into_iter().map(|result| (entry.at, result)));
     }
 
-    // The first listed view determines the source and the entity whose events trigger the sink.
     let (at, ServiceResult { view: first_index, .. }) = *features.first()?;
-    // Joined views are numbered after `plan.views`, so `get` does not find them.
-    let Some(first) = plan.views.get(first_index).filter(|view| view.table.is_none()) else {
-        let name = quoted(plan.reads().readable(first_index).name());
-        let advice = "list a feature view first, whose events trigger the sink";
-        return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
+    let first = match record.trigger {
+        // No event triggers this sink, so any view can give it a source and an entity.
+        SinkTrigger::Decision => plan.reads().stored_views(first_index).next()?,
+        _ => triggering_view(plan, first_index, at, errors)?,
     };
     let source = plan.source_of(first);
-    if source.has_row_key() {
-        let why = "is of a source with `row_key`, whose changes trigger no sink; list a view of events first";
-        return reject(errors, at, format!("{} {why}", quoted(&first.name)));
-    }
-
     let wait = interval_wait(record, source.slack, source.allowed_lateness);
     let sink = SinkPlan {
         name: chain[0].name.value.clone(),
@@ -132,11 +131,15 @@ fn resolve(
         tokens: None,
         inexact_input: None,
         pauses_ingest: chain[0].pauses_ingest,
+        decision: None,
     };
 
     // The field resolver is cloned, so that the field types that one sink infers do not constrain another sink.
     let mut resolver = SlotResolver::new(sink, plan, fields[first.source].clone());
-    resolver.add_columns(record, &features, errors)?;
+    match record.push_values {
+        Some(push_values) => resolver.add_decision_columns(&record.features[0], push_values, &features, errors)?,
+        None => resolver.add_columns(record, &features, errors)?,
+    }
     for draft in chain.iter().rev() {
         resolver.add_conditions(draft, errors);
     }
@@ -144,6 +147,26 @@ fn resolve(
         resolver.add_body(body, errors);
     }
     Some(resolver.sink)
+}
+
+/// The first listed view, which determines the source and the entity whose events trigger the sink.
+fn triggering_view<'p>(
+    plan: &'p Plan,
+    read: usize,
+    at: TextLocation,
+    errors: &mut ErrorCollector,
+) -> Option<&'p ViewPlan> {
+    // Joined views are numbered after `plan.views`, so `get` does not find them.
+    let Some(first) = plan.views.get(read).filter(|view| view.table.is_none()) else {
+        let name = quoted(plan.reads().readable(read).name());
+        let advice = "list a feature view first, whose events trigger the sink";
+        return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
+    };
+    if plan.source_of(first).has_row_key() {
+        let why = "is of a source with `row_key`, whose changes trigger no sink; list a view of events first";
+        return reject(errors, at, format!("{} {why}", quoted(&first.name)));
+    }
+    Some(first)
 }
 
 /// For a sink with `every`: how long after the end of an interval the sink waits for late events.

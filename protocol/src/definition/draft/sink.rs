@@ -20,21 +20,37 @@ use crate::definition::shape::{SectionKeys, YamlSection, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::expression::SyntaxTree;
+use crate::format_level::FormatLevel;
 use crate::limits::{self, EVALUATION_TIME_STEP};
-use crate::plan::sink::{SinkDestination, SinkTrigger};
+use crate::plan::sink::{PushValues, SinkDestination, SinkTrigger};
 use crate::time::Span;
 use crate::yaml::YamlNode;
 
 pub(super) const SINK: SectionKeys = SectionKeys {
     known: with_metadata![
-        "trigger", "every", "wait", "from", "where", "becomes", "fields", "features", "model", "behind", "kafka",
-        "http", "redis", "parquet", "patterns",
+        "trigger",
+        "every",
+        "wait",
+        "from",
+        "where",
+        "becomes",
+        "fields",
+        "features",
+        "model",
+        "behind",
+        "kafka",
+        "http",
+        "redis",
+        "parquet",
+        "patterns",
+        "service",
+        "push_values",
     ],
     // Tools that follow YAML 1.1 rewrite `on` as `true`.
     unsupported: &[("on", "is called `trigger`"), ("true", "is not a key; write `trigger`")],
 };
 /// The keys that a sink with `from` inherits, and so must not set.
-const INHERITED: [&str; 6] = ["trigger", "every", "wait", "fields", "features", "model"];
+const INHERITED: [&str; 8] = ["trigger", "every", "wait", "fields", "features", "model", "service", "push_values"];
 const EVERY_MAX: Span = Span::seconds(86_400);
 
 #[derive(Debug)]
@@ -67,6 +83,8 @@ pub(in crate::definition) struct RecordDraft {
     pub(in crate::definition) fields: Vec<LocatedText>,
     pub(in crate::definition) features: Vec<LocatedText>,
     pub(in crate::definition) model: Option<ModelDraft>,
+    /// Set for `trigger: decision`, whose only entry in `features` is its service.
+    pub(in crate::definition) push_values: Option<PushValues>,
 }
 
 pub(super) fn read(
@@ -84,10 +102,7 @@ pub(super) fn read(
 
     let origin = match section.text("from", errors) {
         Some(from) => {
-            for (key, _) in section.entries.iter().filter(|(key, _)| INHERITED.contains(&key.value.as_str())) {
-                let label = section.label(&key.value);
-                errors.add(key.at, format!("{label}: this is taken from {}; remove it", quoted(&from.value)));
-            }
+            refuse_keys(&section, &INHERITED, &format!("this is taken from {}", quoted(&from.value)), errors);
             SinkOrigin::From(from)
         }
         None => SinkOrigin::Own(Box::new(record(&section, &name, errors)?)),
@@ -96,7 +111,12 @@ pub(super) fn read(
 }
 
 fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorCollector) -> Option<RecordDraft> {
-    let triggers = [("event", SinkTrigger::Event), ("change", SinkTrigger::Change), ("read", SinkTrigger::Read)];
+    let triggers = [
+        ("event", SinkTrigger::Event),
+        ("change", SinkTrigger::Change),
+        ("read", SinkTrigger::Read),
+        ("decision", SinkTrigger::Decision),
+    ];
     let trigger = if section.get("trigger").is_none() && section.get("every").is_some() {
         SinkTrigger::Interval
     } else {
@@ -104,6 +124,11 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
         section.require("trigger", "trigger: event` or `every: 1m", errors);
         section.choice("trigger", &triggers, errors)
     };
+
+    if trigger == SinkTrigger::Decision {
+        return decision_record(section, errors);
+    }
+    refuse_keys(section, &["service", "push_values"], "this needs `trigger: decision`", errors);
 
     let every = interval_length(section, trigger, errors);
     let wait = section.span("wait", Span(0)..=limits::DURATION_MAX, errors);
@@ -116,7 +141,32 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
     let fields = list("fields", "[amount]", limits::SINK_FIELDS_MAX).unwrap_or_default();
     let features = list("features", "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX);
     let model = section.get("model").and_then(|node| model::read(node, section.label("model"), name, errors));
-    Some(RecordDraft { trigger, every, wait, fields, features: features?, model })
+    Some(RecordDraft { trigger, every, wait, fields, features: features?, model, push_values: None })
+}
+
+fn decision_record(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<RecordDraft> {
+    errors.require_level(FormatLevel::DECISION_LOGS, section.get("trigger")?.at, "`trigger: decision`");
+    let why = "a decision log has the features of its `service`, once for each call";
+    refuse_keys(section, &["every", "wait", "fields", "features", "model"], why, errors);
+
+    let push_values =
+        section.choice("push_values", &[("before", PushValues::Before), ("after", PushValues::After)], errors);
+    let service = section.require("service", "service: fraud_v1", errors)?.word(&section.label("service"), errors)?;
+    Some(RecordDraft {
+        trigger: SinkTrigger::Decision,
+        every: None,
+        wait: None,
+        fields: Vec::new(),
+        features: vec![service],
+        model: None,
+        push_values: Some(push_values),
+    })
+}
+
+fn refuse_keys(section: &YamlSection<'_>, keys: &[&str], why: &str, errors: &mut ErrorCollector) {
+    for (key, _) in section.entries.iter().filter(|(key, _)| keys.contains(&key.value.as_str())) {
+        errors.add(key.at, format!("{}: {why}; remove it", section.label(&key.value)));
+    }
 }
 
 /// Parses `every`. Returns `None` if the key is omitted or invalid.

@@ -110,3 +110,41 @@ fn a_sink_over_lookups_can_neither_loop_nor_deadlock_nor_hide_its_flag() {
         assert!(matches!(&found[..], [one] if one.contains(expected)), "{found:?}");
     }
 }
+
+fn with_decision_log(keys: &str) -> String {
+    with_sink(&format!("trigger: decision, {keys}")) + "feature_services: { fraud: [v] }\n"
+}
+
+#[test]
+fn decision_log_has_a_spine_and_the_served_values() {
+    let plan = plan(&with_decision_log("service: fraud, TO"));
+    let sink = &plan.sinks[0];
+    let columns = Vec::from_iter(sink.slots[..sink.columns].iter().map(|slot| slot.name.as_str())).join(" ");
+    let served = "served_amount served_amount__status served_so_far served_so_far__status served_flags";
+    let spine = "user_id as_of control_index tokens";
+    assert_eq!(columns, format!("decision_id row service call {spine} {served} event_timestamp"));
+}
+
+#[test]
+fn decision_log_refuses_the_keys_of_other_sinks() {
+    for (keys, expected) in [
+        ("TO", "`service: fraud_v1`"),
+        ("service: frod, TO", "did you mean `fraud`"),
+        ("service: v, TO", "there is no feature service `v`"),
+        ("service: fraud, features: [v], TO", "has the features of its `service`"),
+        ("service: fraud, redis: { connection: a }", "a decision log does not work with `redis`"),
+    ] {
+        let found = mistakes(&with_decision_log(keys), None);
+        assert!(matches!(&found[..], [one] if one.contains(expected)), "{keys}: {found:?}");
+    }
+    assert!(mistakes(&with_sink("EVENT, service: fraud, TO"), None)[0].contains("needs `trigger: decision`"));
+}
+
+#[test]
+fn label_has_an_exact_window() {
+    use crate::plan::{QualifiedName, Window};
+
+    let text = with_features("amount: { sum: amount, window: 30d }");
+    let plan = DefinitionSet::of_text(text, "d.yaml").plan_for_label(QualifiedName { view: "v", feature: "amount" });
+    assert!(matches!(plan.unwrap().views[0].features[0].window, Window::Exact { .. }));
+}

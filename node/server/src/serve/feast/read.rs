@@ -13,6 +13,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use featuregrid_access::CallerIdentity;
+use featuregrid_actors::sinks::{CallKind, DecisionCall};
 use featuregrid_actors::window::AsOf;
 use featuregrid_admission::{ReadTicket, ReplyBody, ReplyProtocol, UnsentReplies};
 use featuregrid_base::clock;
@@ -35,6 +36,7 @@ use crate::listening::ReadHandler;
 use crate::node::Node;
 use crate::node::clock_check::WrongClock;
 use crate::routing::ReadError;
+use crate::serve::decisions;
 use crate::serve::name_cache::NameCache;
 use crate::serve::receive::{ReceiveError, receive};
 use crate::serve::resolved::AnswerColumns;
@@ -44,6 +46,7 @@ use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 const DEPRECATIONS_HEADER: HeaderName = HeaderName::from_static("featuregrid-deprecated");
+const DECISION_ID_HEADER: HeaderName = HeaderName::from_static("featuregrid-decision-id");
 const FLAGS_HEADER: HeaderName = HeaderName::from_static("featuregrid-flags");
 const MISSING_VALUES_HEADER: HeaderName = HeaderName::from_static("featuregrid-missing-request-values");
 const TIMEOUT: Duration = FEAST_REQUEST_TIME_MAX.to_duration();
@@ -90,14 +93,16 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
 async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
     // The ticket is the read's place in admission control, and accounts for its memory.
     let ticket = state.node.router.admission().ticket(unsent.class(), TIMEOUT);
-    let (Parts { extensions, uri, .. }, request_body) = request.into_parts();
+    let (Parts { extensions, uri, headers, .. }, request_body) = request.into_parts();
     let caller = CallerIdentity::of(&extensions);
+    let decision_id = headers.get(DECISION_ID_HEADER).map_or(Ok(""), |id| str::from_utf8(id.as_bytes()));
+    let decision_id = decision_id.map_err(|_| FeastError::bad_request("the decision id is not UTF-8"))?;
     let request_body = receive(request_body, FEAST_BODY_BYTES_MAX, &ticket).await?;
 
     // The future is boxed, because each enclosing future would otherwise copy its state.
     let answered = tokio::time::timeout_at(
         ticket.expires().into(),
-        ticket.run(|| answer(state, caller, &request_body, FlagDetail::of(&uri), &ticket).boxed()),
+        ticket.run(|| answer(state, caller, &request_body, FlagDetail::of(&uri), decision_id, &ticket).boxed()),
     );
     let FeastAnswer { evaluation_time, reply, deprecations, flags, missing_request_values } =
         answered.await.map_err(|_| ReceiveError::Slow)??;
@@ -126,6 +131,7 @@ async fn answer(
     caller: &CallerIdentity,
     body: &[u8],
     detail: FlagDetail,
+    decision_id: &str,
     ticket: &Arc<ReadTicket>,
 ) -> Result<FeastAnswer, FeastError> {
     let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
@@ -137,6 +143,8 @@ async fn answer(
         let query = parse_query(&plan, caller, names, body)?;
         // The requested feature names, resolved to results of the plan's views.
         let resolved = &query.names.resolved;
+        let service = &resolved.service;
+        decisions::check_id(decision_id, service).map_err(FeastError::bad_request)?;
         tracing::Span::current().record("entities", query.rows);
         let estimated_size = resolved.size(reply::WIDTH);
         ticket.reserve(query.rows, estimated_size)?;
@@ -159,6 +167,11 @@ async fn answer(
 
         // Report the read to the sinks that log reads, to the sampler of feature health, and to the usage statistics.
         node.sinks.log_answers(&plan, &answers);
+        if plan.logs_decisions(service) {
+            let served = decisions::served_call(&plan, &query.groups, query.read.views(), &query.sent, columns);
+            let call = DecisionCall { id: decision_id, service, kind: CallKind::Read { first_row: 0 } };
+            node.sinks.log_decision(call, &served);
+        }
         resolved.sample(node, &plan, columns);
         resolved.record_use(node, &plan, caller);
         let (reply, flags) =

@@ -49,8 +49,11 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let answers = &answers.map_err(|error| read_status_with_halt(node, caller, error))?;
 
     let is_unsupplied = |name: &str| request.options.request.iter().all(|column| column.name != name);
-    let reply =
-        attempt.reply(AnswerColumns { selections, answers: &answers.columns().collect::<Vec<_>>() }, is_unsupplied)?;
+    let reply = attempt.reply(
+        AnswerColumns { selections, answers: &answers.columns().collect::<Vec<_>>() },
+        &[],
+        is_unsupplied,
+    )?;
     node.sinks.log_read(plan, logged_keys.as_ref().map(|keys| ServedViews { selections, keys, answers }), &[]);
     Ok(reply)
 }

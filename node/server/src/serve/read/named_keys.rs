@@ -5,9 +5,11 @@
 //! views are read in a second round, with keys that joins compute. The `joined` views combine the results of both.
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use featuregrid_actors::joins::JoinedRead;
+use featuregrid_actors::sinks::{CallKind, DecisionCall};
 use featuregrid_base::clock;
 use featuregrid_base::convert::encode;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
@@ -18,6 +20,7 @@ use tonic::Status;
 
 use super::ReadAttempt;
 use crate::joins::{ReadConditions, group_by_join_keys};
+use crate::serve::decisions;
 use crate::serve::request_values::CallRequestValues;
 use crate::serve::resolved::AnswerColumns;
 use crate::serve::service::read_status_with_halt;
@@ -29,6 +32,10 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     // The lists of views are cached between requests. Binding attaches them to the plan.
     let read = layout.resolved.read.bind(plan);
     let keys = key_columns(plan, request, &read)?;
+    let options = &request.options;
+    if options.with_spine {
+        decisions::require_spine(plan, caller, &read.views(), /* is_push */ false)?;
+    }
 
     // There is one entry for each view. The direct views come first, so the `zip` pairs each of them with its own.
     let CallRequestValues { columns: request_values, unsupplied, .. } =
@@ -53,8 +60,19 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
         .map_err(|error| read_status_with_halt(node, caller, error))?;
 
     let (selections, columns) = answers.columns();
-    let reply = attempt
-        .reply(AnswerColumns { selections: &selections, answers: &columns }, |name| unsupplied.contains(name))?;
+    let columns = AnswerColumns { selections: &selections, answers: &columns };
+    let service = &layout.resolved.service;
+    let is_logged = !options.is_probe && plan.logs_decisions(service);
+    // Most reads need neither, and are spared the allocations.
+    let served = LazyCell::new(|| decisions::served_call(plan, &groups, read.views(), &request_values, columns));
+    let spine =
+        if options.with_spine { Vec::from_iter((0..rows).map(|row| served.spine_json(row))) } else { Vec::new() };
+
+    let reply = attempt.reply(columns, &spine, |name| unsupplied.contains(name))?;
+    if is_logged {
+        let kind = CallKind::Read { first_row: options.first_row };
+        node.sinks.log_decision(DecisionCall { id: &options.decision_id, service, kind }, &served);
+    }
     node.sinks.log_answers(plan, &answers);
     Ok(reply)
 }

@@ -91,6 +91,10 @@ fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timest
         (0..records.len() as i128).rev().map(|rows_after| Value::Int(i128::from(now.0) - rows_after)).collect();
     let evaluated: Vec<_> = records.iter().map(|record| Value::Int(record.at.0.into())).collect();
     for (name, times) in [(SinkPlan::CREATED_TIMESTAMP, created), (SinkPlan::AS_OF, evaluated)] {
+        // A decision log has its own column for the evaluation time.
+        if sink.columns().iter().any(|column| column.name == name) {
+            continue;
+        }
         columns.push((name, array(ResultType::Scalar(ValueType::Timestamp), times.iter().collect())?, true));
     }
     let ids = records.iter().map(|record| format!("{}/{}", sink.name, record.id));

@@ -67,6 +67,11 @@ def _micros_or_none(value: Any, name: str, zone: str | None) -> int | None:
     return None
 
 
+def decimals_as_floats(array: Any) -> Any:
+    """Decimals become floats through their digits, because a cast can miss the nearest double."""
+    return array.cast(pa.string()).cast(pa.float64()) if pa.types.is_decimal(array.type) else array
+
+
 def vector_array(table: InputTable, name: str) -> Any:
     """None unless the column has lists of floats, which then need no Python object for each number."""
     array = _uniform(table, name)

@@ -28,8 +28,15 @@ _RECORD_COLUMNS = (
 
 
 def event_arguments(
-    events: Any, catalog: Catalog, spine: Spine, as_known: bool, zone: str | None, folder: Path, show: ShowProgress
+    events: Any,
+    catalog: Catalog,
+    spine: Spine,
+    as_known: bool | None,
+    zone: str | None,
+    folder: Path,
+    show: ShowProgress,
 ) -> list[str]:
+    """If `as_known` is None, it holds for the frames that have arrivals."""
     arguments = [f"--events={path}" for path in paths_of(events)]
     if arguments:
         return arguments
@@ -130,9 +137,11 @@ def _for_import(
 
 
 def _for_training(
-    chunks: Iterator[InputTable], source: Source, catalog: Catalog, spine: Spine, as_known: bool, folder: Path
+    chunks: Iterator[InputTable], source: Source, catalog: Catalog, spine: Spine, as_known: bool | None, folder: Path
 ) -> Iterator[Any]:
     first = next(chunks)
+    if as_known is None:
+        as_known = "applied_at" in first.names
     tables = (convert_events(chunk, source, catalog, as_known) for chunk in chain([first], chunks))
     if has_records(first):
         return sort_tables(tables, ["offset"], folder)
@@ -172,9 +181,11 @@ def absolute_path(path: str) -> str:
 
 
 def events_by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
-    needed = sorted(catalog.inputs_of(spine.selection.views))
-    if isinstance(events, Mapping) and not spine.has_selected:
-        needed = []
+    views = [] if isinstance(events, Mapping) and not spine.has_selected else spine.selection.views
+    inputs = catalog.inputs_of([*views, *(view for view, _ in spine.options.labels.values())])
+    if spine.event_source:
+        inputs.add(catalog.source(spine.event_source).parent or spine.event_source)
+    needed = sorted(inputs)
     if not isinstance(events, Mapping):
         if len(needed) > 1:
             raise InvalidRequest(

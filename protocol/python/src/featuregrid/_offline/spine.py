@@ -1,22 +1,26 @@
 """The part of a spine that the program receives. The labels of a frame stay in Python, and so keep their types."""
 
 import json
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from .._catalog import Catalog, Requested, Selection, full_name
-from .._diagnostics import log, nearest, warn
+from .._catalog import Catalog, Requested, Selection, View, full_name
+from .._diagnostics import log, nearest, optional_import, warn
 from .._encoding import convert_column
 from .._request_values import convert_request, program_text, request_columns
 from .._tables import InputTable
 from ..errors import InvalidRequest
-from .arrays import key_array, may_have_local_times, scalar_array, time_array, vector_array
+from .arrays import decimals_as_floats, key_array, may_have_local_times, scalar_array, time_array, vector_array
+
+Labels: TypeAlias = dict[str, tuple[View, str]]
+"""The view and the feature of each label, by the name of its column."""
 
 
 @dataclass(frozen=True)
@@ -24,15 +28,19 @@ class SpineOptions:
     features: Requested | None
     full_names: bool
     as_of_column: str
+    labels: Labels = field(default_factory=dict)
 
 
 class Spine(Protocol):
+    options: SpineOptions
     selection: Selection
     has_selected: bool
     """Whether `selection` is final. Otherwise the program selects among its views."""
     has_tokens: bool
     has_used_zone: bool
     """Whether `zone` may have been applied before the program sees the spine."""
+    event_source: str | None
+    """The source whose events are the rows."""
 
     def arguments(self, folder: Path) -> list[str] | None:
         """Those of the program; None if it has nothing to compute."""
@@ -48,34 +56,67 @@ class FileSpine:
 
     has_tokens = False
     has_used_zone = False
+    event_source: str | None = None
 
     def __init__(self, path: str, catalog: Catalog, options: SpineOptions) -> None:
-        self._path = path
-        self._options = options
+        self._flags = [f"--spine={path}", f"--as-of-column={options.as_of_column}"]
+        self.options = options
         self.has_selected = options.features is not None
         self.selection = _select(catalog, options, _all_keys(catalog))
 
     def arguments(self, folder: Path) -> list[str] | None:
-        selected = selection_arguments(self.selection) if self.has_selected else []
-        return [f"--spine={self._path}", f"--as-of-column={self._options.as_of_column}", *selected]
+        return [*self._flags, *(selection_arguments(self.selection) if self.has_selected else [])]
 
     def labels(self, output: Any) -> InputTable:
         names = set(output.column_names)
         results = (result for result in self.selection.columns.values() if full_name(*result) in names)
-        self.selection = Selection(results, self._options.full_names)
-        # Each result has a value and a status, and the flags come last.
-        labels = output.select(range(output.num_columns - 2 * len(self.selection.columns) - 1))
-        return InputTable(labels.to_pandas() if find_spec("pandas") else labels, "spine")
+        self.selection = Selection(results, self.options.full_names)
+        # Each result and each label has a value and a status, and the flags come last.
+        added = 2 * (len(self.selection.columns) + len(self.options.labels)) + 1
+        return InputTable(self._as_frame(output.select(range(output.num_columns - added))), "spine")
+
+    def _as_frame(self, table: Any) -> Any:
+        return table.to_pandas() if find_spec("pandas") else table
+
+
+class EventSpine(FileSpine):
+    """The program makes it from the events of a source. `library` is that of these events, if they are a frame."""
+
+    def __init__(
+        self, source: str, flags: list[str], catalog: Catalog, options: SpineOptions, library: str | None, exact: bool
+    ) -> None:
+        super().__init__("", catalog, options)
+        self.event_source: str | None = catalog.source(source).name
+        self._flags = [f"--spine-from={source}", *flags]
+        self._library = library
+        self._exact = exact
+
+    def _as_frame(self, table: Any) -> Any:
+        if not self._exact:
+            table = pa.table([decimals_as_floats(column) for column in table.columns], table.column_names)
+        if self._library == "polars":
+            return optional_import("polars").from_arrow(table)
+        if self._library == "pyarrow" or not find_spec("pandas"):
+            return table
+        # Without this type, one null would turn the whole numbers of a column into floats.
+        has_null_integers = any(column.null_count and column.type == pa.int64() for column in table.columns)
+        types = {pa.int64(): optional_import("pandas").Int64Dtype()} if has_null_integers else {}
+        return table.to_pandas(types_mapper=types.get)
 
 
 class FrameSpine:
     has_selected = True
+    event_source: str | None = None
 
     def __init__(self, table: InputTable, catalog: Catalog, options: SpineOptions) -> None:
         self._labels = table
+        self.options = options
         self.selection = _select(catalog, options, _keys_of(table, catalog) if options.features is None else [])
         self.has_tokens = "token" in table.names or "tokens" in table.names
         self.converted = _convert(table, self.selection, options.as_of_column)
+        for key in sorted({key for view, _ in options.labels.values() for key in view.keys} - {*self.selection.keys}):
+            if key not in self.converted.column_names:
+                self.converted = self.converted.append_column(key, key_array(table, key))
         times = _time_columns(table, self.selection, options.as_of_column) if table.zone else []
         self.has_used_zone = any(may_have_local_times(table, name) for name in times)
         if "tokens" in table.names:
@@ -83,7 +124,9 @@ class FrameSpine:
             self.converted = self.converted.append_column("tokens", pa.array(tokens, pa.large_string()))
 
     def arguments(self, folder: Path) -> list[str] | None:
-        pq.write_table(self.converted, path := folder / "spine.parquet")
+        # The program reads the file at once, so making it small would only cost time.
+        plain = {"compression": "none", "use_dictionary": False, "write_statistics": False}
+        pq.write_table(self.converted, path := folder / "spine.parquet", **plain)
         return [f"--spine={path}", *selection_arguments(self.selection)] if len(self._labels) else None
 
     def labels(self, output: Any) -> InputTable:
@@ -110,6 +153,16 @@ def _select(catalog: Catalog, options: SpineOptions, keys: list[str]) -> Selecti
     if not selection.columns:
         raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
     return selection
+
+
+def find_labels(labels: Mapping[str, str], catalog: Catalog) -> Labels:
+    found = {}
+    for name, reference in labels.items():
+        results = list(catalog.select([reference]).columns.values()) if ":" in reference else []
+        if len(results) != 1 or "=" in name:
+            raise InvalidRequest(f'labels: write {{"NAME": "VIEW:FEATURE"}} instead of {name!r}: {reference!r}')
+        found[name] = results[0]
+    return found
 
 
 def selection_arguments(selection: Selection) -> list[str]:

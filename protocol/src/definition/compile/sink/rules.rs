@@ -46,9 +46,10 @@ pub(super) fn check(
 /// Rejects the settings that need a sink to follow the log, if reads trigger it instead.
 fn trigger_conflict(sink: &SinkPlan) -> Option<&'static str> {
     let needs_log = sink.is_cache() || sink.is_transactional() || sink.pauses_ingest;
-    (needs_log && !sink.follows_log()).then_some(
-        "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger",
-    )
+    (needs_log && !sink.follows_log()).then_some(match sink.decision {
+        Some(_) => "a decision log does not work with `redis`, `exactly_once` and `behind: pause`; remove that key",
+        None => "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger",
+    })
 }
 
 /// Rejects `behind: pause` if the sink would in turn wait for the ingestion that it has paused.

@@ -10,6 +10,8 @@
 //! A view has two numbers. `ServiceResult::view` and `SinkView::view` are read indexes, whereas a parameter named
 //! `view` is an index into the sink's own list, `sink.views`.
 
+mod decision;
+
 use crate::definition::compile::fields::FieldResolver;
 use crate::definition::draft::sink::{BodyDraft, ModelDraft, RecordDraft, SinkDraft};
 use crate::definition::shape::reject;
@@ -212,7 +214,7 @@ impl<'p> SlotResolver<'p> {
             Some(stored) => stored.source != self.sink.source || stored.entity != self.sink.entity,
             None => true,
         };
-        let may_join = matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read)
+        let may_join = matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read | SinkTrigger::Decision)
             && self.sink.interval.is_none()
             && !self.sink.is_cache();
         if is_joined && !may_join {

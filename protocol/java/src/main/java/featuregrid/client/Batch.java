@@ -1,5 +1,6 @@
 package featuregrid.client;
 
+import featuregrid.client.FeatureGridException.InvalidRequest;
 import featuregrid.client.FeatureGridException.MissingValue;
 import featuregrid.v1.Featuregrid.GetFeaturesResponse;
 import java.io.ByteArrayOutputStream;
@@ -103,6 +104,23 @@ public final class Batch implements Iterable<Row> {
         return reply.getTokensList().stream()
                 .map(it -> new Token(it.getOffsetsMap()))
                 .reduce(Token.EMPTY, Token::merge);
+    }
+
+    /**
+     * A JSON object for each row, from which a training set reproduces its values. Log each as a line. It has the join
+     * keys, the request values, {@code as_of}, {@code control_index} and {@code tokens}.
+     *
+     * @throws InvalidRequest unless the request had {@code withSpine()}, or if a row has two values for one name
+     */
+    public List<String> spine() {
+        if (reply.getSpineCount() != size) {
+            throw new InvalidRequest("the reply has no spine; call withSpine(), and upgrade nodes of 0.3.0");
+        }
+        int row = reply.getSpineList().indexOf("null");
+        if (row >= 0) {
+            throw new InvalidRequest("row " + row + " has two values for one name; a spine has one column for it");
+        }
+        return List.copyOf(reply.getSpineList());
     }
 
     /** The version of the definitions that was used. */

@@ -9,6 +9,7 @@ import featuregrid.client.FeatureGridException.InvalidRequest;
 import featuregrid.client.FeatureGridException.Overloaded;
 import featuregrid.client.FeatureGridException.RateLimited;
 import featuregrid.client.FeatureGridException.Unavailable;
+import featuregrid.v1.Featuregrid.GetFeaturesRequest;
 import io.grpc.Context;
 import io.grpc.Deadline;
 import io.grpc.Metadata;
@@ -38,6 +39,8 @@ final class ClusterCall {
     private final NodePool nodes;
     private final Rpc rpc;
     private final byte[] request;
+    /** Both nodes of a hedged pair would log a decision, possibly with different values. */
+    private final boolean isDecision;
     private final Deadline deadline;
     private final Deque<Node> untried;
     private final List<Attempt> running = new ArrayList<>(2);
@@ -50,6 +53,7 @@ final class ClusterCall {
         this.nodes = nodes;
         this.rpc = rpc;
         this.request = request.toByteArray();
+        isDecision = request instanceof GetFeaturesRequest read && !read.getDecisionId().isEmpty();
         Deadline own = Deadline.after(TimeUnit.NANOSECONDS.convert(timeout), TimeUnit.NANOSECONDS);
         deadline = context.getDeadline() == null ? own : own.minimum(context.getDeadline());
         untried = new ArrayDeque<>(nodes.inOrder());
@@ -163,7 +167,7 @@ final class ClusterCall {
         }
         // Later calls avoid the node, so that a frozen one does not exhaust the budget.
         nodes.markUnresponsive(slow);
-        if (!untried.isEmpty() && spendRetry()) {
+        if (!isDecision && !untried.isEmpty() && spendRetry()) {
             startNext();
         }
     }

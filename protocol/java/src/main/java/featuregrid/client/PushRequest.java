@@ -152,6 +152,18 @@ public final class PushRequest {
             return this;
         }
 
+        /** The caller's id for this call in the decision log of its service. */
+        public Builder decisionId(String id) {
+            message.setDecisionId(id);
+            return this;
+        }
+
+        /** Asks for {@link Batch#spine}. */
+        public Builder withSpine() {
+            message.setWithSpine(true);
+            return this;
+        }
+
         /** Replaces the timeout of the client. */
         public Builder timeout(Duration timeout) {
             this.timeout = timeout;

@@ -133,6 +133,18 @@ public final class ReadRequest {
             return this;
         }
 
+        /** The caller's id for this call in the decision log of its service. Such a read is not hedged. */
+        public Builder decisionId(String id) {
+            options.setDecisionId(id);
+            return this;
+        }
+
+        /** Asks for {@link Batch#spine}. */
+        public Builder withSpine() {
+            options.setWithSpine(true);
+            return this;
+        }
+
         /** Replaces the timeout of the client. */
         public Builder timeout(Duration timeout) {
             this.timeout = timeout;

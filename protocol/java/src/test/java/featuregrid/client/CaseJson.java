@@ -39,6 +39,8 @@ final class CaseJson {
                     .forEach((partition, at) -> offsets.put(Integer.valueOf(partition), at.getAsLong()));
             read.atLeast(new Token(offsets));
         }
+        optional(json, "decision_id").ifPresent(it -> read.decisionId(it.getAsString()));
+        optional(json, "with_spine").ifPresent(it -> read.withSpine());
         return read.timeout(timeout(json)).build();
     }
 
@@ -51,6 +53,8 @@ final class CaseJson {
         members(json, "request")
                 .forEach((name, values) ->
                         push.requestValue(name, list(values, CaseJson::input).get(0)));
+        optional(json, "decision_id").ifPresent(it -> push.decisionId(it.getAsString()));
+        optional(json, "with_spine").ifPresent(it -> push.withSpine());
         return push.timeout(timeout(json)).build();
     }
 

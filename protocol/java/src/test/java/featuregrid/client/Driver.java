@@ -63,6 +63,9 @@ public final class Driver {
         answer.put("flag_matrix", batch.flagMatrix());
         answer.put("is_exact", isExact(batch));
         answer.put("missing_request_values", batch.missingRequestValues());
+        if (command.has("with_spine")) {
+            answer.put("spine", batch.spine());
+        }
         return answer;
     }
 
@@ -71,6 +74,9 @@ public final class Driver {
         Map<String, Object> answer = new HashMap<>(CaseJson.of(result));
         answer.put("omitted_views", result.omittedViews());
         answer.put("missing_request_values", result.missingRequestValues());
+        if (command.has("with_spine")) {
+            answer.put("spine", result.before().batch().spine());
+        }
         return answer;
     }
 

@@ -1,0 +1,83 @@
+//! The flags with which `training-set` and `eval` choose their rows and labels.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use featuregrid_actors::training::TrainingMode;
+use featuregrid_protocol::definition::DefinitionSet;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_training::TrainingOptions;
+use featuregrid_training::checks::HistoryChecks;
+use featuregrid_training::labels::TrainingLabel;
+use featuregrid_training::selection::FeatureSelection;
+use featuregrid_training::spine::{EventSpine, OwnEvent, parse_time};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SpineArguments {
+    /// Spine: a file or folder, local or s3://BUCKET/KEY, with the entities and times to compute features for.
+    ///
+    /// Columns are the join keys, `as_of`, request values, and any others, which are copied. A training set also reads
+    /// `tokens`, `token` or `known_at`.
+    #[arg(long, required_unless_present = "spine_from")]
+    pub(super) spine: Option<PathBuf>,
+    /// Instead of --spine, make one row for each event of this source, with its declared fields.
+    #[arg(long, value_name = "SOURCE", conflicts_with_all = ["spine", "as_of_column"])]
+    spine_from: Option<String>,
+    /// Whether the values of a row include its own event [default: exclude].
+    #[arg(long, value_enum, conflicts_with = "spine")]
+    own_event: Option<OwnEvent>,
+    /// Make rows only for the events from this time on. Earlier events still count in the features.
+    #[arg(long, value_name = "TIME", conflicts_with = "spine")]
+    from: Option<String>,
+    /// Make rows only for the events before this time.
+    #[arg(long, value_name = "TIME", conflicts_with = "spine")]
+    until: Option<String>,
+    /// Make rows only for the events whose fields meet this condition, for example 'amount > 0'.
+    #[arg(long = "where", value_name = "CONDITION", conflicts_with = "spine")]
+    condition: Option<String>,
+    /// Add a column with a feature over the rolling window that begins at the row's time; may be repeated.
+    ///
+    /// The label is null until its source is complete beyond the end of that window.
+    #[arg(long = "label", value_name = "NAME=VIEW:FEATURE")]
+    pub(super) labels: Vec<String>,
+    /// Time until which the events of the labels are complete [default: the end of the event history, or the newest
+    /// event in the files].
+    #[arg(long, value_name = "TIME", requires = "labels")]
+    labels_until: Option<String>,
+}
+
+impl SpineArguments {
+    /// `None` if the spine is a file.
+    pub(super) fn of_events<'a>(
+        &'a self,
+        selection: FeatureSelection<'a>,
+        known: Option<TrainingMode>,
+        checks: HistoryChecks,
+        options: &TrainingOptions,
+    ) -> anyhow::Result<Option<EventSpine<'a>>> {
+        let Some(source) = &self.spine_from else { return Ok(None) };
+        Ok(Some(EventSpine {
+            source,
+            own_event: self.own_event.unwrap_or(OwnEvent::Exclude),
+            from: time("--from", self.from.as_deref(), options)?,
+            until: time("--until", self.until.as_deref(), options)?,
+            condition: self.condition.as_deref(),
+            selection,
+            known,
+            checks,
+        }))
+    }
+
+    pub(super) fn labels(&self, definitions: &DefinitionSet, plan: &Plan) -> anyhow::Result<Vec<TrainingLabel>> {
+        self.labels.iter().map(|label| TrainingLabel::parse(label, definitions, plan)).collect()
+    }
+
+    pub(super) fn labels_until(&self, options: &TrainingOptions) -> anyhow::Result<Option<Timestamp>> {
+        time("--labels-until", self.labels_until.as_deref(), options)
+    }
+}
+
+fn time(flag: &'static str, text: Option<&str>, options: &TrainingOptions) -> anyhow::Result<Option<Timestamp>> {
+    text.map(|text| parse_time(text, options.notation.zone.as_deref()).context(flag)).transpose()
+}

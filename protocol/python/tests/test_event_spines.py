@@ -1,0 +1,165 @@
+"""Spines that are made from events equal what pushes return, and labels equal those of DuckDB."""
+
+import random
+from datetime import datetime, timedelta, timezone
+from typing import Any, Literal
+
+import duckdb
+import pandas as pd
+import polars as pl
+import pytest
+from harness import PATIENCE
+
+import featuregrid as fg
+
+pytestmark = pytest.mark.filterwarnings("error::featuregrid.DataWarning")
+
+DEFINITIONS = """version: 2
+project: shop
+entities: { card: { join_keys: [card] }, shop: { join_keys: [shop] } }
+sources:
+  payments:
+    fields: { card: { path: card, type: int }, shop: shop, amount: { path: amount, type: decimal(2) } }
+    event_timestamp: ts
+    event_id: id
+    allowed_lateness: 1m
+  chargebacks: { fields: { card: card }, event_timestamp: ts, allowed_lateness: 1m }
+feature_views:
+  spend:
+    entity: card
+    source: payments
+    request: { amount: decimal(2) }
+    features:
+      paid: { sum: amount, windows: [10m, 24h] }
+      recent: { count: true, window: 90s, hop: exact }
+      previous: { last: amount, window: 1h }
+      idle: { time_since_last: true, window: 1h }
+    derived: { excess: request.amount - paid_10m }
+  sales: { entity: shop, source: payments, features: { largest: { max: amount, window: 5m } } }
+  disputes: { entity: card, source: chargebacks, features: { count: { count: true, windows: [2h] } } }
+feature_services:
+  fraud: [spend, sales]
+"""
+START = datetime(2024, 1, 1, tzinfo=timezone.utc)
+FRAUD = {"fraud": "disputes:count_2h"}
+
+
+def payments(count: int, seed: int = 1, start: datetime = START) -> pd.DataFrame:
+    """In order of time. A third of them have the time of the one before."""
+    draw = random.Random(seed)
+    rows, time = [], start
+    for number in range(count):
+        time += timedelta(seconds=draw.choice([0, 5, draw.uniform(0, 40)]))
+        card, shop, amount = draw.randrange(6), draw.choice("ab"), draw.randrange(1, 9999) / 100
+        rows.append({"id": f"p{number}", "card": card, "shop": shop, "amount": amount, "ts": time})
+    return pd.DataFrame(rows)
+
+
+def events(count: int, seed: int = 1) -> dict[str, pd.DataFrame]:
+    """Some chargebacks lie exactly on either edge of a payment's label."""
+    paid = payments(count, seed)
+    disputed = paid.sample(frac=0.05, random_state=seed)[["card", "ts"]]
+    delays = random.Random(seed).choices([0, 1, 3600, 7199, 7200], k=len(disputed))
+    return {"payments": paid, "chargebacks": disputed.assign(ts=disputed.ts + pd.to_timedelta(delays, unit="s"))}
+
+
+def values(frame: pd.DataFrame, names: list[str]) -> list[dict[Any, Any]]:
+    return list(frame[names].astype(object).where(frame[names].notna(), None).to_dict("records"))
+
+
+def test_rows_equal_before_and_after_of_each_push() -> None:
+    pushed = payments(2000, start=datetime.now(timezone.utc) - timedelta(hours=6))
+    assert pushed.duplicated(["card", "ts"]).sum() > 100
+    with fg.LocalNode(DEFINITIONS, timeout=PATIENCE) as grid:
+        replies = [grid.push("payments", event, service="fraud") for event in values(pushed, list(pushed))]
+        served: dict[Literal["exclude", "include"], list[dict[str, Any]]] = {
+            "exclude": [dict(reply.before) for reply in replies],
+            "include": [dict(reply.after) for reply in replies],
+        }
+        for own_event, expected in served.items():
+            for source in (grid.store, {"payments": pushed}):
+                table = fg.training_set(
+                    grid, source, spine_from="payments", own_event=own_event, service="fraud", wait=PATIENCE
+                )
+                assert table["event_id"].tolist() == pushed["id"].tolist()
+                assert values(table, list(expected[0])) == expected
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_labels_equal_those_of_duckdb(seed: int) -> None:
+    given = events(2000, seed)
+    labels = FRAUD | {"next": "spend:paid_10m"}
+    table = fg.training_set(DEFINITIONS, given, spine_from="payments", service="fraud", labels=labels)
+
+    database = duckdb.connect()
+    for name, frame in given.items():
+        database.register(name, frame.assign(ts=frame.ts.dt.tz_localize(None)))
+    expected = database.sql("""
+        select
+          case when p.ts + interval 121 minute <= (select max(ts) from chargebacks) then
+            (select count(*) from chargebacks c
+             where c.card = p.card and c.ts >= p.ts and c.ts < p.ts + interval 2 hour)
+          end as fraud,
+          case when p.ts + interval 11 minute < (select max(ts) from payments) then
+            (select coalesce(sum(n.amount::decimal(9, 2)), 0)::varchar::double from payments n
+             where n.card = p.card and n.ts > p.ts and n.ts <= p.ts + interval 10 minute)
+          end as next
+        from payments p order by p.id[2:]::int""").df()
+    assert values(table, list(labels)) == values(expected, list(labels))
+    assert table["next"].isna().any() and table["fraud"].isna().any() and table["fraud"].max() > 1
+
+
+def test_label_works_with_any_spine_and_is_null_until_its_window_is_complete() -> None:
+    given = {"chargebacks": [{"card": 1, "ts": START + timedelta(hours=it)} for it in (-1, 3)]}
+    spine = pd.DataFrame({"card": 1, "as_of": [START + timedelta(minutes=it) for it in (0, 60, 61)]})
+
+    def fraud(**options: Any) -> list[dict[Any, Any]]:
+        return values(fg.evaluate(DEFINITIONS, given, spine, features=["disputes"], labels=FRAUD, **options), ["fraud"])
+
+    assert fraud() == [{"fraud": 0}, {"fraud": None}, {"fraud": None}]
+    assert fraud(labels_until=START + timedelta(hours=4)) == [{"fraud": 0}, {"fraud": 0}, {"fraud": 1}]
+
+
+def test_frame_becomes_a_labelled_training_set_in_one_call() -> None:
+    given = {name: pl.from_pandas(frame) for name, frame in events(2000).items()}
+    table = fg.training_set(DEFINITIONS, given, spine_from="payments", service="fraud", labels=FRAUD)
+    assert isinstance(table, pl.DataFrame) and table["card"].to_list() == given["payments"]["card"].to_list()
+    assert 0 < len(table.drop_nulls("fraud")) < len(table)
+
+
+def test_selected_rows_keep_their_values_and_copies_have_no_row() -> None:
+    paid = payments(300)
+    whole = fg.evaluate(DEFINITIONS, paid, spine_from="payments", service="fraud", status=False)
+    start, until = paid.ts[100], paid.ts[200]
+    part = fg.evaluate(
+        DEFINITIONS,
+        pd.concat([paid, paid[::7]]),
+        spine_from="payments",
+        service="fraud",
+        status=False,
+        start=start,
+        until=until,
+        where="amount > 50 && shop == 'a'",
+    )
+    expected = whole[(paid.ts >= start) & (paid.ts < until) & (paid.amount > 50) & (paid.shop == "a")]
+    names = [name for name in whole if name != "offset"]
+    assert len(part) > 10 and values(part, names) == values(expected, names)
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"spine_from": None}, "pass either `spine`"),
+        ({"spine_from": "payment"}, "payments"),
+        ({"where": "amount"}, "write a condition"),
+        ({"where": "amout > 1"}, "amount"),
+        ({"start": START, "until": START}, "is not before"),
+        ({"labels": {"fraud": "disputes"}}, "VIEW:FEATURE"),
+        ({"labels": {"amount": "disputes:count_2h"}}, "choose a new"),
+        ({"labels": {"fraud": "spend:excess"}}, "must be an aggregate"),
+    ],
+)
+def test_mistake_says_what_to_do(options: dict[str, Any], words: str) -> None:
+    options = {"spine_from": "payments", "service": "fraud", **options}
+    with pytest.raises(fg.Error, match=words):
+        fg.evaluate(DEFINITIONS, events(100), **options)

@@ -9,6 +9,7 @@ import tempfile
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
+from os.path import relpath
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 Schema = dict[str, Any]
 
 DEFINITIONS = "protocol/src/definition/schema.json"
+PACKAGE = "protocol/python"
 CLIENT_PROTOS = ("featuregrid", "admin", "status", "explain", "health", "sinks", "sources", "tables", "activity")
 PROTO_FILES = [*(f"featuregrid/v1/{name}.proto" for name in CLIENT_PROTOS), "featuregrid/peer/v1/peer.proto"]
 # The maps of the schema in the order of the page, with their headings.
@@ -302,6 +304,21 @@ def chart_schema(text: str) -> str:
     return text[:start] + lines(json.loads(program("config", "schema")), 2) + text[end:]
 
 
+def notebook(guide: Path) -> str:
+    """A cell for each block of Python in the guide, and for the text around it. Links get paths from the package."""
+    cells = []
+    for number, part in enumerate(re.split(r"```(?:python)?\n", guide.read_text())):
+        if number % 2:
+            cell: Schema = {"cell_type": "code", "execution_count": None, "outputs": []}
+        else:
+            cell = {"cell_type": "markdown"}
+            part = re.sub(r"\]\((.+?)\)", lambda found: f"]({relpath(guide.parent / found[1], PACKAGE)})", part)
+        cells.append(cell | {"id": f"cell-{number}", "metadata": {}, "source": part.strip().splitlines(keepends=True)})
+    kernel = {"display_name": "Python 3", "language": "python", "name": "python3"}
+    document = {"cells": cells, "metadata": {"kernelspec": kernel}, "nbformat": 4, "nbformat_minor": 5}
+    return json.dumps(document, indent=1) + "\n"
+
+
 def generated() -> dict[str, str]:
     reference = program("config", "show")
     pages = {
@@ -316,6 +333,7 @@ def generated() -> dict[str, str]:
     return {f"docs/reference/{name}.md": text for name, text in pages.items()} | {
         "node/reference.yaml": reference,
         "protocol/python/src/featuregrid/definition_types.py": definition_types(),
+        f"{PACKAGE}/fraud-model.ipynb": notebook(Path("docs/use/fraud-model.md")),
         "chart/values.schema.json": chart_schema(Path("chart/values.schema.json").read_text()),
     }
 

@@ -140,7 +140,9 @@ def test_missing_right_wrong_password_and_wrong_protocol_are_named(servers, brok
     allow(topic, "DESCRIBE")
     until("the right to read is named", lambda: "Topic authorization failed" in obstacles(node, "log"))
     allow(topic, "READ")
-    assert spend(node.ready(), "u1") == [1]
+    # The node may be ready already, and refuses the reads of this source until it has caught up.
+    until("the source is read", lambda: not obstacles(node.ready(), "log") and node.total("records") == 1)
+    assert spend(node, "u1") == [1]
     until("the password is named", lambda: "SASL authentication error" in wrong_password.http("/readyz")[1])
     until("the protocol is named", lambda: "security.protocol" in wrong_protocol.http("/readyz")[1])
     wrong_password.kill()

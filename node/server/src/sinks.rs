@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::connection::ConnectionSettings;
+pub(crate) use self::destination::shared_plain_keys;
 pub(crate) use self::positions::read_stored_positions;
 pub use self::reads::ServedViews;
 pub use self::table_waits::TableWaits;

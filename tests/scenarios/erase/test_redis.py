@@ -217,12 +217,34 @@ def test_value_of_another_entity_type_with_the_same_plain_key_is_sent_again(serv
     node = start(
         servers, redis, shop("plain", users=["users:n"], visits=["visits"]).replace('"visits": {"c', '"n": {"c')
     )
+    assert "write `KEY:n` to Redis for different entities" in node.command("status").stdout
     pay(node, "q:r")
     pay(node, "q", "q", ip="r")
     until("both have sent", lambda: all(sink(node, name)["sent"] == 3 for name in ("users", "visits")))
     erase(node, "q:r")
     until("the visit has its value", lambda: redis("GET", "q:r:n") == "2")
     assert "q:r:_fg:users" not in keys(redis)
+
+
+def test_integer_from_before_the_upgrade_is_reported_if_it_cannot_be_sent_again(servers, redis):
+    text = shop("feast", users=NUMBERED | {"where": "event.amount > 0"}).replace('"version": 2, ', "")
+    node = start(servers, redis, text, level=4)
+    pay(node, "010")
+    until("it has sent", lambda: sink(node, "users")["sent"])
+    node.command("upgrade")
+    erase(node, "10")
+    assert redis("DBSIZE") == "1" and "by hand" in verify(node, "10")["problems"][0]
+
+
+def test_sink_that_has_changed_its_entity_loses_no_guard(servers, redis):
+    node = start(servers, redis, shop("plain", edited=["users"]))
+    node.command("apply", servers.write("later.yaml", shop("plain", edited=["visits"])), *WAIT)
+    pay(node, "q", ip="r")
+    until("it has sent", lambda: keys(redis))
+    erase(node, "q:r")
+    until("the visit has its value", lambda: keys(redis) == ["q:r:_fg:edited", "q:r:visits"])
+    erase(node, "q")
+    assert keys(redis) == []
 
 
 def test_redis_is_left_alone_below_level_5(servers, redis):

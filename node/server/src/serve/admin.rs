@@ -46,6 +46,7 @@ use crate::node::digest::digest;
 use crate::node::memory::MemoryStatus;
 use crate::node::status::{PartitionStatus, RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
+use crate::sinks::shared_plain_keys;
 use crate::telemetry::names::MEMORY_USES;
 
 /// The number of dead letters buffered for a slow client.
@@ -69,6 +70,7 @@ impl AdminService {
         let mut warnings = self.node.warnings.clone();
         warnings.extend(copies.iter().filter_map(|(source, copies)| Some(copies.warning(plan.source(*source)?))));
         warnings.extend(skipped_records(&self.node.plans, &self.node.progress));
+        warnings.extend(shared_plain_keys(plan));
         if let Some(access) = &self.access {
             warnings.extend(access.unshared_places(&self.node.plans.places()));
         }

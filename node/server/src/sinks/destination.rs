@@ -12,6 +12,7 @@ use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
 use featuregrid_protocol::plan::sink::SinkDestination;
 use featuregrid_protocol::sinks::SinkFailure;
 
+pub(crate) use self::redis::shared_plain_keys;
 use super::SinkContext;
 
 /// The clients of one sink for all kinds of destination. Only the one that the sink uses ever connects.

@@ -129,7 +129,7 @@ fn decision_log_has_a_spine_and_the_served_values() {
 fn decision_log_refuses_the_keys_of_other_sinks() {
     for (keys, expected) in [
         ("TO", "`service: fraud_v1`"),
-        ("service: frod, TO", "did you mean `fraud`"),
+        ("service: frod, TO", "available: `fraud`"),
         ("service: v, TO", "there is no feature service `v`"),
         ("service: fraud, features: [v], TO", "has the features of its `service`"),
         ("service: fraud, redis: { connection: a }", "a decision log does not work with `redis`"),

@@ -26,7 +26,7 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan, SlotIndex};
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkDestination, SinkPlan, SlotIndex};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::Value;
@@ -129,7 +129,7 @@ impl RedisSink {
         let obstacle = self.collision.get_or_init(|| ObstacleReporter::new(ObstacleCause::Sink));
         obstacle.report(
             format!("sink `{sink}`: two entities have the same key in Redis, and overwrite each other's values"),
-            "spell integer keys in one way, such as 7 and not 007, or use Feast's layout without `entity_types`",
+            "use `layout: feast` without `entity_types`, or avoid keys with `:` and integers such as 007",
         );
         obstacle.expire_after(COLLISION_LIFETIME);
     }
@@ -201,6 +201,34 @@ fn script_call(
         add_feast_arguments(&mut call, &plan.project, to, sink, record)?;
     }
     Ok(call)
+}
+
+/// A warning for each pair of sinks that write a value of one name for different types of entity. A plain key has no
+/// type, so user 8 and shop 8 would overwrite each other.
+pub(crate) fn shared_plain_keys(plan: &Plan) -> Vec<String> {
+    let plain = Vec::from_iter(redis_sinks(plan).filter(|(_, to)| to.layout == RedisLayout::Plain));
+    let mut warnings = Vec::new();
+    for (at, &(sink, to)) in plain.iter().enumerate() {
+        for &(other, _) in plain[..at].iter().filter(|(_, other_to)| other_to.connection == to.connection) {
+            let shared = plain_values(sink).find(|(name, _)| plain_values(other).any(|(other, _)| other == *name));
+            if let Some((name, _)) = shared
+                && !key_names(sink).eq(key_names(other))
+            {
+                warnings.push(format!(
+                    "sinks `{}` and `{}` write `KEY:{name}` to Redis for different entities, which overwrite each other if their keys are equal; rename one feature, or use `layout: feast`",
+                    other.name, sink.name
+                ));
+            }
+        }
+    }
+    warnings
+}
+
+fn redis_sinks(plan: &Plan) -> impl Iterator<Item = (&SinkPlan, &RedisDestination)> {
+    plan.sinks.iter().filter_map(|sink| match &sink.destination {
+        SinkDestination::Redis(to) => Some((&**sink, to)),
+        _ => None,
+    })
 }
 
 fn guard_name(sink: &SinkPlan) -> String {

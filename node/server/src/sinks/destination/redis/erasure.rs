@@ -15,14 +15,14 @@ use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkDestination, SinkPlan};
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan};
 use redis::{RedisResult, Script};
 
 use super::connection::{Connection, KeyScan, connect};
 use super::guard::stamp;
-use super::key_names;
 use super::sink_group::{ErasedValues, SinkGroup, StampLookup, ValueName, ValueRecovery};
 use super::stored_keys::StoredEntity;
+use super::{key_names, redis_sinks};
 use crate::sinks::NodeSinks;
 
 static ERASE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("erase.lua")));
@@ -163,13 +163,6 @@ impl NodeSinks {
         }
         groups.into_values().collect()
     }
-}
-
-fn redis_sinks(plan: &Plan) -> impl Iterator<Item = (&SinkPlan, &RedisDestination)> {
-    plan.sinks.iter().filter_map(|sink| match &sink.destination {
-        SinkDestination::Redis(to) => Some((&**sink, to)),
-        _ => None,
-    })
 }
 
 /// An entity in Redis whose name can be that of an erased one.

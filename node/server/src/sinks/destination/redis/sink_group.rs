@@ -39,8 +39,16 @@ struct GroupMember {
     /// What the last definition of the sink writes, beginning with its guard.
     names: Vec<ValueName>,
     recovery: ValueRecovery,
-    /// The sink writes another type of entity. Only in the plain layout can that have the same name.
-    is_foreign: bool,
+    entities: WrittenEntities,
+}
+
+/// The types of entity that the definitions of a sink have. Only in the plain layout can two types have the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WrittenEntities {
+    OfGroup,
+    Foreign,
+    /// Its guard may be for either.
+    Both,
 }
 
 /// Whose values a sink has stored.
@@ -96,15 +104,17 @@ impl<'p> SinkGroup<'p> {
                 names.extend(feast_values(sink).map(|(field, _)| field.to_vec()));
             }
         }
-        let is_foreign = !key_names(sink).eq(self.key_names.iter().copied());
-        if let Some(earlier) = self.sinks.get(sink.name.as_str()).filter(|earlier| !earlier.is_foreign) {
-            // Its guards do not tell which of the two types they are for, so it counts as one of this group.
-            if is_foreign {
-                return;
+        let is_of_group = key_names(sink).eq(self.key_names.iter().copied());
+        let mut entities = if is_of_group { WrittenEntities::OfGroup } else { WrittenEntities::Foreign };
+        if let Some(earlier) = self.sinks.get(sink.name.as_str()) {
+            if earlier.entities != entities {
+                entities = WrittenEntities::Both;
             }
-            self.former_names.extend(earlier.names.iter().filter(|name| !names.contains(name)).cloned());
+            if entities != WrittenEntities::Foreign {
+                self.former_names.extend(earlier.names.iter().filter(|name| !names.contains(name)).cloned());
+            }
         }
-        self.sinks.insert(&sink.name, GroupMember { names, recovery, is_foreign });
+        self.sinks.insert(&sink.name, GroupMember { names, recovery, entities });
     }
 
     pub(super) fn place(&self) -> String {
@@ -114,7 +124,7 @@ impl<'p> SinkGroup<'p> {
     pub(super) fn entity_of(&self, key: &[u8]) -> Option<StoredEntity> {
         match self.to.layout {
             RedisLayout::Plain => {
-                let mut own = self.sinks.values().filter(|sink| !sink.is_foreign);
+                let mut own = self.sinks.values().filter(|sink| sink.entities != WrittenEntities::Foreign);
                 own.find_map(|sink| StoredEntity::of_guard(key, &sink.names[0], &self.key_names))
             }
             RedisLayout::Feast => StoredEntity::of_hash(key, self.project, &self.key_names),
@@ -140,7 +150,8 @@ impl<'p> SinkGroup<'p> {
             BTreeSet::from_iter(sinks.flat_map(|(_, sink, _)| &sink.names).filter(|name| stored.contains_key(name)))
         };
         let mut kept = names_of(&|_, owner| owner == ValueOwner::Later);
-        let mut certain = names_of(&|_, owner| owner == ValueOwner::Erased);
+        let mut certain =
+            names_of(&|sink, owner| owner == ValueOwner::Erased && sink.entities == WrittenEntities::OfGroup);
         let has_written_erased = |sink: &GroupMember, owner| {
             matches!(owner, ValueOwner::Erased | ValueOwner::Unknown) && stored.contains_key(&sink.names[0])
         };
@@ -154,7 +165,13 @@ impl<'p> SinkGroup<'p> {
             // The values must stay if any sink writes here before the deletion.
             erased.guards.push(&sink.names[0]);
             let is_contested = owner == ValueOwner::Other && sink.names.iter().any(|name| suspect.contains(name));
-            match (if is_contested { ValueOwner::Unknown } else { owner }, sink.recovery) {
+            // An integer may also stand for `007`, unless the guard tells. After one resend, all guards do.
+            let may_be_other = |guard: &Vec<u8>| {
+                sink.entities == WrittenEntities::Both
+                    || (GuardTail::parse(guard).is_none() && !entity.possible_keys.is_empty())
+            };
+            let is_doubtful = owner == ValueOwner::Erased && stored.get(&sink.names[0]).is_some_and(may_be_other);
+            match (if is_contested || is_doubtful { ValueOwner::Unknown } else { owner }, sink.recovery) {
                 (ValueOwner::Nobody, _) => {}
                 (ValueOwner::Other | ValueOwner::Later, _) => kept.extend(&sink.names),
                 (ValueOwner::Unknown, ValueRecovery::Impossible) => {
@@ -167,14 +184,7 @@ impl<'p> SinkGroup<'p> {
                     erased.resends.push(name);
                     erased.names.extend(&sink.names);
                 }
-                (ValueOwner::Erased | ValueOwner::Unknown, _) => {
-                    // An integer may also stand for `007`, unless the guard tells. After one resend, all guards do.
-                    let is_untold = stored.get(&sink.names[0]).is_some_and(|guard| GuardTail::parse(guard).is_none());
-                    if is_untold && sink.recovery == ValueRecovery::Resend && !entity.possible_keys.is_empty() {
-                        erased.resends.push(name);
-                    }
-                    erased.names.extend(&sink.names);
-                }
+                (ValueOwner::Erased | ValueOwner::Unknown, _) => erased.names.extend(&sink.names),
             }
         }
 
@@ -190,12 +200,13 @@ impl<'p> SinkGroup<'p> {
         guard: Option<&Vec<u8>>,
         stamp_of: &StampLookup<'_>,
     ) -> ValueOwner {
+        let is_foreign = sink.entities == WrittenEntities::Foreign;
         let Some(tail) = guard.and_then(|guard| GuardTail::parse(guard)) else {
-            let is_erased = !sink.is_foreign && entity.join_keys.iter().any(|key| stamp_of(key).is_some());
+            let is_erased = !is_foreign && entity.join_keys.iter().any(|key| stamp_of(key).is_some());
             return match guard {
                 _ if is_erased => ValueOwner::Erased,
                 None => ValueOwner::Nobody,
-                Some(_) if sink.is_foreign => ValueOwner::Other,
+                Some(_) if is_foreign => ValueOwner::Other,
                 Some(_) => ValueOwner::Unknown,
             };
         };
@@ -205,7 +216,7 @@ impl<'p> SinkGroup<'p> {
             Some(key) => self.key_names.iter().map(|name| (*name).to_owned()).zip(key::parts(key)).collect(),
             None => entity.join_keys.clone(),
         };
-        if !sink.is_foreign && join_keys.iter().any(is_erased_since) {
+        if !is_foreign && join_keys.iter().any(is_erased_since) {
             ValueOwner::Erased
         } else if entity.join_keys.iter().chain(&entity.possible_keys).any(is_erased_since) {
             ValueOwner::Other
@@ -241,7 +252,8 @@ mod tests {
         for (name, recovery, guard) in sinks {
             let names = vec![name.as_bytes().to_vec(), b"shared".to_vec()];
             values.extend(guard.clone().map(|guard| (names[0].clone(), guard.into_bytes())));
-            group.sinks.insert(name, GroupMember { names, recovery: *recovery, is_foreign: *name == "foreign" });
+            let entities = if *name == "foreign" { WrittenEntities::Foreign } else { WrittenEntities::OfGroup };
+            group.sinks.insert(name, GroupMember { names, recovery: *recovery, entities });
         }
 
         let entity = group.entity_of(b"x:y:z:a").unwrap();

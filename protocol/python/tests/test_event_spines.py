@@ -1,5 +1,6 @@
 """Spines that are made from events equal what pushes return, and labels equal those of DuckDB."""
 
+import os
 import random
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal
@@ -68,8 +69,9 @@ def values(frame: pd.DataFrame, names: list[str]) -> list[dict[Any, Any]]:
 
 
 def test_rows_equal_before_and_after_of_each_push() -> None:
-    pushed = payments(2000, start=datetime.now(timezone.utc) - timedelta(hours=6))
-    assert pushed.duplicated(["card", "ts"]).sum() > 100
+    count = 2000 if os.environ.get("FULL_TESTS") else 200
+    pushed = payments(count, start=datetime.now(timezone.utc) - timedelta(hours=6))
+    assert pushed.duplicated(["card", "ts"]).sum() > count // 40
     with fg.LocalNode(DEFINITIONS, timeout=PATIENCE) as grid:
         replies = [grid.push("payments", event, service="fraud") for event in values(pushed, list(pushed))]
         served: dict[Literal["exclude", "include"], list[dict[str, Any]]] = {

@@ -1,6 +1,5 @@
 """Spines that are made from events equal what pushes return, and labels equal those of DuckDB."""
 
-import os
 import random
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal
@@ -69,9 +68,8 @@ def values(frame: pd.DataFrame, names: list[str]) -> list[dict[Any, Any]]:
 
 
 def test_rows_equal_before_and_after_of_each_push() -> None:
-    count = 2000 if os.environ.get("FULL_TESTS") else 200
-    pushed = payments(count, start=datetime.now(timezone.utc) - timedelta(hours=6))
-    assert pushed.duplicated(["card", "ts"]).sum() > count // 40
+    pushed = payments(2000, start=datetime.now(timezone.utc) - timedelta(hours=6))
+    assert pushed.duplicated(["card", "ts"]).sum() > 100
     with fg.LocalNode(DEFINITIONS, timeout=PATIENCE) as grid:
         replies = [grid.push("payments", event, service="fraud") for event in values(pushed, list(pushed))]
         served: dict[Literal["exclude", "include"], list[dict[str, Any]]] = {

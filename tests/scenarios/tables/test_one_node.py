@@ -145,7 +145,7 @@ def test_reads_are_unavailable_until_the_first_load_ends(servers, exports, packa
     with package.Client(node.address, timeout=60) as client:
         assert client.get("spend", {"user_id": "u1"})["n"] == 1
         for view in ("merchants", "checkout"):
-            with pytest.raises(package.Unavailable, match="is being loaded"):
+            with pytest.raises(package.Unavailable, match="is not loaded yet: .* _SUCCESS"):
                 client.get(view, {"user_id": "u1", "merchant_id": "m7"})
     exports.write("shops/_SUCCESS", "")
     sync(node)

@@ -6,6 +6,7 @@ import json
 import os
 from collections import Counter
 from collections.abc import Mapping
+from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, cast, overload
 
@@ -182,6 +183,9 @@ def training_set(
 
     if (spine is None) == (spine_from is None):
         raise InvalidRequest("pass either `spine`, or `spine_from` with the source whose events are the rows")
+    if spine_from is not None and until is None and wait and isinstance(events, str) and "://" in events:
+        # The program would wait for its own start, which is after the history has been written on request.
+        until = datetime.now(timezone.utc)
     times = {"from": _time_text(start, "start", zone), "until": _time_text(until, "until", zone)}
     event_flags = flags(own_event=own_event, where=where, **times)
     if spine_from is None and event_flags:

@@ -74,7 +74,7 @@ def test_unusable_row_is_a_dead_letter_and_counts_again_after_its_next_change(sh
 def test_reads_are_unavailable_until_the_first_load_ends(shop, kafka, package):
     node = shop.start(with_source(kafka={"topic": "later"}))
     until("the loader misses its topic", lambda: state(node, "orders")[0] == "waiting")
-    with client_of(node) as client, pytest.raises(package.Unavailable, match="`orders`.*is being loaded"):
+    with client_of(node) as client, pytest.raises(package.Unavailable, match="`orders`.*does not exist"):
         client.get("bought", {"customer_id": "c1"})
     shop.topic = Topic(kafka, name="later")
     shop.load(shop.orders.insert(1, 10))

@@ -56,7 +56,7 @@ pub struct EventCollector {
     related_arrivals: BTreeMap<(PartitionId, Offset), Timestamp>,
     /// The event that the decoder is working on, with its time and whether it is selected.
     current: Option<(Timestamp, bool)>,
-    /// Its values, followed by its id.
+    /// The values of that event, followed by its id.
     current_values: Vec<Value>,
     events: Vec<CollectedEvent>,
     values: Vec<Value>,

@@ -9,9 +9,10 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_training::TrainingOptions;
 use featuregrid_training::checks::HistoryChecks;
+use featuregrid_training::event_spine::EventSpine;
 use featuregrid_training::labels::TrainingLabel;
 use featuregrid_training::selection::FeatureSelection;
-use featuregrid_training::spine::{EventSpine, OwnEvent, parse_time};
+use featuregrid_training::spine::{OwnEvent, parse_time};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SpineArguments {

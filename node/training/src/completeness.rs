@@ -17,10 +17,8 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::events::{EventInput, histories, replaced_tables};
+use crate::events::{EventInput, NO_HISTORY_ADVICE, histories, replaced_tables};
 use crate::spine::Spine;
-
-pub(crate) const NO_HISTORY_ADVICE: &str = "a node writes one only if it runs with --store, and `history.every` is not off; for lookups it then writes one every 5 minutes";
 
 /// The rows that the history does not cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -35,6 +35,8 @@ pub use self::records::{AppendableRecord, read_records};
 pub(crate) use self::sink::{EventFindings, EventSink, EventTotals, PreparedLookups};
 use crate::{TrainingOptions, parallel};
 
+pub(crate) const NO_HISTORY_ADVICE: &str = "a node writes one only if it runs with --store, and `history.every` is not off; for lookups it then writes one every 5 minutes";
+
 #[derive(Debug)]
 pub enum EventInput {
     /// A file or a folder: PATH, or SOURCE=PATH.

@@ -24,6 +24,7 @@
 pub mod checks;
 pub mod compare;
 pub mod completeness;
+pub mod event_spine;
 pub mod events;
 mod joins;
 pub mod labels;

@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 pub use cells::{SpineCells, SpineColumn, parse_time};
-pub use events::{EventSpine, OwnEvent};
+pub use events::OwnEvent;
 use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_base::terminal::escaped_line;
 use featuregrid_files::input::{TableNotation, names};

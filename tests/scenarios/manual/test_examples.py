@@ -22,6 +22,7 @@ RUN_ELSEWHERE = {
     "use/derived-sources.md": "scenarios/manual/test_derived_sources.py",
     "use/feast.md": "servers/peers/feast_plugin/test_online.py",
     "use/feature-versions.md": "scenarios/teams/test_guides.py",
+    "use/fraud-model.md": "../.ci/generate.py",
     "use/go.md": "scenarios/clients/test_guides.py",
     "use/java.md": "scenarios/clients/test_guides.py",
     "use/lakehouses.md": "scenarios/tables/test_lakehouses.py",

@@ -23,10 +23,10 @@ use featuregrid_protocol::time::Timestamp;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
+use super::NO_HISTORY_ADVICE;
 use super::history::HistoryGroup;
 use super::needed_files::{NeededFiles, NeededRecords};
 use super::{EventInput, replaced_tables, source_of, table_files};
-use crate::completeness::NO_HISTORY_ADVICE;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FileGroup {

@@ -29,14 +29,14 @@ const DIGITS: u8 = 38;
 
 /// The source of an output column.
 #[derive(Clone, Copy)]
-pub(super) enum Column<'a> {
+pub(super) enum OutputColumn<'a> {
     Spine(&'a SpineCells),
     Values(&'a TrainingColumn),
     Statuses(&'a TrainingColumn),
     Flags,
 }
 
-impl Column<'_> {
+impl OutputColumn<'_> {
     /// How many rows to convert at a time.
     pub(super) fn batch_rows(self) -> usize {
         match self {
@@ -49,15 +49,17 @@ impl Column<'_> {
 }
 
 /// All output columns, in order.
-pub(super) fn columns(set: &TrainingSet) -> Vec<Column<'_>> {
-    let spine = set.spine.columns.iter().map(|column| Column::Spine(&column.cells));
-    let answers = set.answers.columns.iter().flat_map(|column| [Column::Values(column), Column::Statuses(column)]);
-    let is_shown = |column: &Column<'_>| !set.spine.added.has_only_values || matches!(column, Column::Values(_));
-    spine.chain(answers.chain([Column::Flags]).filter(is_shown)).collect()
+pub(super) fn columns(set: &TrainingSet) -> Vec<OutputColumn<'_>> {
+    let spine = set.spine.columns.iter().map(|column| OutputColumn::Spine(&column.cells));
+    let answers =
+        set.answers.columns.iter().flat_map(|column| [OutputColumn::Values(column), OutputColumn::Statuses(column)]);
+    let is_shown =
+        |column: &OutputColumn<'_>| !set.spine.added.has_only_values || matches!(column, OutputColumn::Values(_));
+    spine.chain(answers.chain([OutputColumn::Flags]).filter(is_shown)).collect()
 }
 
 /// The name and the Arrow type of each of `columns`.
-pub(super) fn schema(set: &TrainingSet, columns: &[Column<'_>]) -> anyhow::Result<SchemaRef> {
+pub(super) fn schema(set: &TrainingSet, columns: &[OutputColumn<'_>]) -> anyhow::Result<SchemaRef> {
     let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
     let names = super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()));
     for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
@@ -73,15 +75,15 @@ pub(super) fn schema(set: &TrainingSet, columns: &[Column<'_>]) -> anyhow::Resul
 /// The `rows` of a column as an Arrow array. For a spine column, the array has `label_type` and may be shorter.
 pub(super) fn array(
     set: &TrainingSet,
-    column: Column<'_>,
+    column: OutputColumn<'_>,
     label_type: &DataType,
     rows: Range<usize>,
 ) -> anyhow::Result<ArrayRef> {
     Ok(match column {
-        Column::Spine(cells) => labels::array(cells, label_type, rows),
-        Column::Values(column) => values(column, set.spine.added.has_native_lists, rows)?,
-        Column::Statuses(column) => statuses(column.marks(rows))?,
-        Column::Flags => flags(set, rows),
+        OutputColumn::Spine(cells) => labels::array(cells, label_type, rows),
+        OutputColumn::Values(column) => values(column, set.spine.added.has_native_lists, rows)?,
+        OutputColumn::Statuses(column) => statuses(column.marks(rows))?,
+        OutputColumn::Flags => flags(set, rows),
     })
 }
 

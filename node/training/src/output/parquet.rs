@@ -14,7 +14,7 @@ use parquet::basic::Compression;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::{ColumnDescPtr, ColumnPath};
 
-use super::arrays::{Column, array, columns, schema};
+use super::arrays::{OutputColumn, array, columns, schema};
 use crate::{TrainingSet, parallel};
 
 /// Rows per row group, the default of other writers.
@@ -60,7 +60,7 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
 /// `descriptors` and `writers` both have one item for each leaf, in the order of the columns.
 fn column_jobs<'a>(
     fields: &'a [Field],
-    columns: &[Column<'a>],
+    columns: &[OutputColumn<'a>],
     descriptors: &'a [ColumnDescPtr],
     writers: Vec<ArrowColumnWriter>,
 ) -> anyhow::Result<Vec<ColumnJob<'a>>> {
@@ -93,14 +93,14 @@ fn writer_properties(set: &TrainingSet, fields: &[Field]) -> WriterProperties {
 /// The encoding of one column of a row group.
 struct ColumnJob<'a> {
     field: &'a Field,
-    column: Column<'a>,
+    column: OutputColumn<'a>,
     descriptor: &'a ColumnDescPtr,
     leaf_writers: Vec<ArrowColumnWriter>,
 }
 
 impl ColumnJob<'_> {
     fn run(self, set: &TrainingSet, rows: Range<usize>) -> anyhow::Result<EncodedColumn> {
-        if let Column::Statuses(column) = self.column {
+        if let OutputColumn::Statuses(column) = self.column {
             let chunk = statuses::encode(Arc::clone(self.descriptor), column.marks(rows))?;
             return Ok(EncodedColumn::Statuses(Box::new(chunk)));
         }
@@ -111,7 +111,7 @@ impl ColumnJob<'_> {
 fn encode(
     set: &TrainingSet,
     field: &Field,
-    column: Column<'_>,
+    column: OutputColumn<'_>,
     rows: Range<usize>,
     mut writers: Vec<ArrowColumnWriter>,
 ) -> anyhow::Result<Vec<ArrowColumnChunk>> {

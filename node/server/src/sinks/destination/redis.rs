@@ -34,7 +34,7 @@ use futures_util::{StreamExt, stream};
 use redis::{Script, ScriptInvocation};
 use tokio::sync::Mutex;
 
-use self::connection::{Connection, TIMEOUT, connect, no_answer};
+use self::connection::{RedisConnection, TIMEOUT, connect, no_answer};
 use self::guard::GuardTail;
 use crate::sinks::{SinkContext, unavailable};
 
@@ -51,7 +51,7 @@ static WRITE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redi
 #[derive(Default)]
 pub(super) struct RedisSink {
     /// Replaced after an error.
-    connection: Mutex<Option<Connection>>,
+    connection: Mutex<Option<RedisConnection>>,
     /// Some entities whose guards this node has replaced. If it must replace one again, the other writer still runs.
     taken_over: parking_lot::Mutex<BTreeSet<KeyHash>>,
     rival: OnceLock<ObstacleReporter>,
@@ -96,7 +96,7 @@ impl RedisSink {
     /// Writes the record with the index `at`, also over the guard of a lost cluster.
     async fn deliver(
         &self,
-        mut connection: Connection,
+        mut connection: RedisConnection,
         context: &SinkContext,
         to: &RedisDestination,
         batch: &SinkBatch,
@@ -155,7 +155,7 @@ impl RedisSink {
 
 /// Runs the script, which may replace the guard `replaced`. Returns a guard that has refused it, or [`COLLIDED`].
 async fn write(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     context: &SinkContext,
     to: &RedisDestination,
     batch: &SinkBatch,

@@ -20,12 +20,12 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 const PAGE_KEYS: usize = 1000;
 
 #[derive(Clone)]
-pub(super) enum Connection {
+pub(super) enum RedisConnection {
     Single(MultiplexedConnection),
     Cluster(ClusterConnection),
 }
 
-impl Connection {
+impl RedisConnection {
     pub(super) async fn invoke<T: FromRedisValue>(&mut self, call: &ScriptInvocation<'_>) -> RedisResult<T> {
         match self {
             Self::Single(connection) => call.invoke_async(connection).await,
@@ -41,7 +41,7 @@ impl Connection {
     }
 }
 
-pub(super) async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result<Connection> {
+pub(super) async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result<RedisConnection> {
     let name = &to.connection;
     let settings = context.settings.connection(name, "redis")?;
     ensure!(
@@ -67,7 +67,12 @@ pub(super) async fn connect(context: &SinkContext, to: &RedisDestination) -> any
             if let Some(certificates) = certificates {
                 client = client.certs(certificates);
             }
-            return client.response_timeout(TIMEOUT).build()?.get_async_connection().await.map(Connection::Cluster);
+            return client
+                .response_timeout(TIMEOUT)
+                .build()?
+                .get_async_connection()
+                .await
+                .map(RedisConnection::Cluster);
         }
 
         let client = match certificates {
@@ -75,7 +80,7 @@ pub(super) async fn connect(context: &SinkContext, to: &RedisDestination) -> any
             None => Client::open(address)?,
         };
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
-        client.get_multiplexed_async_connection_with_config(&config).await.map(Connection::Single)
+        client.get_multiplexed_async_connection_with_config(&config).await.map(RedisConnection::Single)
     };
     let connected = tokio::time::timeout(TIMEOUT, connect).await.with_context(|| no_answer(to))?;
     connected.map_err(|error| anyhow::anyhow!("connection `{name}`: {error}"))
@@ -87,7 +92,7 @@ pub(super) fn no_answer(to: &RedisDestination) -> String {
 
 /// A scan of the keys that match a pattern, on all servers. The scan can return a key more than once.
 pub(super) struct KeyScan {
-    connection: Connection,
+    connection: RedisConnection,
     pattern: &'static str,
     /// A hash slot of each server that is left to scan. The last one is being scanned.
     servers: Vec<u16>,
@@ -95,10 +100,10 @@ pub(super) struct KeyScan {
 }
 
 impl KeyScan {
-    pub(super) async fn open(mut connection: Connection, pattern: &'static str) -> anyhow::Result<Self> {
+    pub(super) async fn open(mut connection: RedisConnection, pattern: &'static str) -> anyhow::Result<Self> {
         let servers = match connection {
-            Connection::Single(_) => vec![0],
-            Connection::Cluster(_) => first_slots(connection.query(redis::cmd("CLUSTER").arg("SLOTS")).await?)?,
+            RedisConnection::Single(_) => vec![0],
+            RedisConnection::Cluster(_) => first_slots(connection.query(redis::cmd("CLUSTER").arg("SLOTS")).await?)?,
         };
         Ok(Self { connection, pattern, servers, cursor: 0 })
     }
@@ -109,8 +114,8 @@ impl KeyScan {
         scan.arg(self.cursor).arg("COUNT").arg(PAGE_KEYS).arg("MATCH").arg(self.pattern);
 
         let (cursor, keys): (u64, Vec<Vec<u8>>) = match &mut self.connection {
-            Connection::Single(connection) => scan.query_async(connection).await?,
-            Connection::Cluster(cluster) => {
+            RedisConnection::Single(connection) => scan.query_async(connection).await?,
+            RedisConnection::Cluster(cluster) => {
                 let server = SingleNodeRoutingInfo::SpecificNode(Route::new(slot, SlotAddr::Master));
                 let reply = cluster.route_command(scan, RoutingInfo::SingleNode(server)).await?;
                 redis::from_redis_value(reply.extract_error()?)?

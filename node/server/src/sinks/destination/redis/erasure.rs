@@ -18,7 +18,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan};
 use redis::{RedisResult, Script};
 
-use super::connection::{Connection, KeyScan, connect};
+use super::connection::{KeyScan, RedisConnection, connect};
 use super::guard::stamp;
 use super::sink_group::{ErasedValues, SinkGroup, StampLookup, ValueName, ValueRecovery};
 use super::stored_keys::StoredEntity;
@@ -176,7 +176,7 @@ struct FoundEntity<'g> {
 struct GroupScan<'g> {
     group: &'g SinkGroup<'g>,
     stamp_of: &'g StampLookup<'g>,
-    connection: Connection,
+    connection: RedisConnection,
     keys: KeyScan,
     /// The entities that were found, and have yet to be read.
     pending: Vec<StoredEntity>,

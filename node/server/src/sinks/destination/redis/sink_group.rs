@@ -47,7 +47,7 @@ struct GroupMember {
 enum WrittenEntities {
     OfGroup,
     Foreign,
-    /// Its guard may be for either.
+    /// The sink's guard may be for either.
     Both,
 }
 
@@ -149,13 +149,13 @@ impl<'p> SinkGroup<'p> {
             let sinks = owners.iter().filter(|(_, sink, owner)| wanted(sink, *owner));
             BTreeSet::from_iter(sinks.flat_map(|(_, sink, _)| &sink.names).filter(|name| stored.contains_key(name)))
         };
-        let mut kept = names_of(&|_, owner| owner == ValueOwner::Later);
+        let mut retained = names_of(&|_, owner| owner == ValueOwner::Later);
         let mut certain =
             names_of(&|sink, owner| owner == ValueOwner::Erased && sink.entities == WrittenEntities::OfGroup);
         let has_written_erased = |sink: &GroupMember, owner| {
             matches!(owner, ValueOwner::Erased | ValueOwner::Unknown) && stored.contains_key(&sink.names[0])
         };
-        let suspect = &names_of(&has_written_erased) - &kept;
+        let suspect = &names_of(&has_written_erased) - &retained;
         if entity.join_keys.iter().any(|key| stamp_of(key).is_some()) {
             certain.extend(&self.former_names);
         }
@@ -173,12 +173,12 @@ impl<'p> SinkGroup<'p> {
             let is_doubtful = owner == ValueOwner::Erased && stored.get(&sink.names[0]).is_some_and(may_be_other);
             match (if is_contested || is_doubtful { ValueOwner::Unknown } else { owner }, sink.recovery) {
                 (ValueOwner::Nobody, _) => {}
-                (ValueOwner::Other | ValueOwner::Later, _) => kept.extend(&sink.names),
+                (ValueOwner::Other | ValueOwner::Later, _) => retained.extend(&sink.names),
                 (ValueOwner::Unknown, ValueRecovery::Impossible) => {
                     erased.spared.push(name);
-                    kept.extend(&sink.names);
+                    retained.extend(&sink.names);
                     // The guards of the erased entity stay too, so that a search still finds the doubtful values.
-                    kept.extend(self.sinks.values().filter(|_| is_contested).map(|sink| &sink.names[0]));
+                    retained.extend(self.sinks.values().filter(|_| is_contested).map(|sink| &sink.names[0]));
                 }
                 (ValueOwner::Unknown, ValueRecovery::Resend) => {
                     erased.resends.push(name);
@@ -188,7 +188,7 @@ impl<'p> SinkGroup<'p> {
             }
         }
 
-        erased.names.retain(|name| stored.contains_key(name) && !kept.contains(name));
+        erased.names.retain(|name| stored.contains_key(name) && !retained.contains(name));
         erased.is_certain = !erased.names.is_disjoint(&certain);
         erased
     }

@@ -41,6 +41,7 @@ final class ClusterCall {
     private final byte[] request;
     /** Both nodes of a hedged pair would log a decision, possibly with different values. */
     private final boolean isDecision;
+
     private final Deadline deadline;
     private final Deque<Node> untried;
     private final List<Attempt> running = new ArrayList<>(2);
@@ -53,7 +54,8 @@ final class ClusterCall {
         this.nodes = nodes;
         this.rpc = rpc;
         this.request = request.toByteArray();
-        isDecision = request instanceof GetFeaturesRequest read && !read.getDecisionId().isEmpty();
+        isDecision = request instanceof GetFeaturesRequest read
+                && !read.getDecisionId().isEmpty();
         Deadline own = Deadline.after(TimeUnit.NANOSECONDS.convert(timeout), TimeUnit.NANOSECONDS);
         deadline = context.getDeadline() == null ? own : own.minimum(context.getDeadline());
         untried = new ArrayDeque<>(nodes.inOrder());

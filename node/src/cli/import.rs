@@ -119,7 +119,7 @@ impl ImportArguments {
         self.until.is_none() && !self.dry_run
     }
 
-    /// Without `--until`, nobody has decided that the files replace the events of the topic. So it must have none.
+    /// Requires `--until` unless the topic is empty, because the files replace its events before that time.
     fn require_boundary(&self, status: &GetStatusResponse) -> Result<(), ClassifiedError> {
         let mut partitions = status.partitions.iter().filter(|partition| partition.source == self.source).peekable();
         let is_topic_empty = partitions.peek().is_some() && partitions.all(|partition| partition.log_end == 0);

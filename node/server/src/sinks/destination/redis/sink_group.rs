@@ -62,7 +62,7 @@ enum ValueOwner {
     /// The sink has written the values since the erasure.
     Later,
     /// The sink has no guard here.
-    Nobody,
+    NoGuard,
 }
 
 /// The values of erased entities under one name.
@@ -172,7 +172,7 @@ impl<'p> SinkGroup<'p> {
             };
             let is_doubtful = owner == ValueOwner::Erased && stored.get(&sink.names[0]).is_some_and(may_be_other);
             match (if is_contested || is_doubtful { ValueOwner::Unknown } else { owner }, sink.recovery) {
-                (ValueOwner::Nobody, _) => {}
+                (ValueOwner::NoGuard, _) => {}
                 (ValueOwner::Other | ValueOwner::Later, _) => retained.extend(&sink.names),
                 (ValueOwner::Unknown, ValueRecovery::Impossible) => {
                     erased.spared.push(name);
@@ -205,7 +205,7 @@ impl<'p> SinkGroup<'p> {
             let is_erased = !is_foreign && entity.join_keys.iter().any(|key| stamp_of(key).is_some());
             return match guard {
                 _ if is_erased => ValueOwner::Erased,
-                None => ValueOwner::Nobody,
+                None => ValueOwner::NoGuard,
                 Some(_) if is_foreign => ValueOwner::Other,
                 Some(_) => ValueOwner::Unknown,
             };

@@ -240,6 +240,30 @@ impl TableLoader {
         ledger
     }
 
+    /// Begins the topic's ledger with a loss, if a comparison without a ledger has found that retention had deleted
+    /// records. That comparison could not tell whether they had been loaded, so they count as lost.
+    pub(super) fn note_loss_before_upgrade(
+        &mut self,
+        ports: &impl LoaderPorts,
+        topic: &TopicState,
+    ) -> Result<(), LoadError> {
+        let has_ledger = self.head.cursor.ledger.topic.id.is_some();
+        if has_ledger || self.head.cursor.retained_rows.is_none() {
+            return Ok(());
+        }
+
+        let mut newest_start = None;
+        for (partition, earliest) in ports.earliest_offsets()?.into_iter().filter(|(_, earliest)| *earliest > 0) {
+            newest_start = newest_start.max(Some(first_timestamp(ports, topic, partition, earliest)?));
+        }
+        // The topic may have been created again since, and then it does not tell the time of the loss.
+        let start = newest_start.unwrap_or(self.head.load_time);
+        self.head.cursor.ledger.topic.newest_lost = Some(self.newest_lost(start));
+        // A comparison stores the ledger even if the topic has no new record.
+        self.require_comparison();
+        Ok(())
+    }
+
     /// The bound [`LostRows::newest`] for a partition whose first remaining record has the timestamp `start`.
     fn newest_lost(&self, start: Timestamp) -> Timestamp {
         let source = self.source_plan();
@@ -270,5 +294,25 @@ impl TableLoader {
             "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
             loaded + rejected
         ))
+    }
+}
+
+/// The timestamp of the first record of a partition that begins at `earliest`, or the current time if that is earlier
+/// or the partition is empty.
+fn first_timestamp(
+    ports: &impl LoaderPorts,
+    topic: &TopicState,
+    partition: u32,
+    earliest: u64,
+) -> Result<Timestamp, LoadError> {
+    let mut first = None;
+    let read = ports.read_topic(&[(partition, earliest)].into(), &[].into(), &topic.ends, &mut |_, record| {
+        first = Some(record.log_timestamp);
+        // An error ends the reading of the topic.
+        Err(LoadError::Interrupted)
+    });
+    match first {
+        Some(timestamp) => Ok(timestamp.min(ports.now())),
+        None => read.map(|()| ports.now()),
     }
 }

@@ -146,6 +146,43 @@ def test_table_flags_the_rows_that_lost_records_may_have_changed(shop, when):
     assert [shop.read("prices", f"item={it}") for it in ("tea", "pot")] == [(2, []), (None, [])]
 
 
+@pytest.mark.parametrize("when", ["before the cluster", "in an added partition"])
+def test_upgrade_flags_the_records_that_were_lost_before_it(shop, when):
+    partition = 0
+    if when == "in an added partition":
+        shop.start(ORDERS, PRICES, level=4)
+        for name in ("orders", "prices"):
+            shop.sync(name)
+        shop.node.stop()
+        for topic in (shop.orders, shop.prices):
+            grow(topic, 2)
+        partition = 1
+    shop.orders.produce(map(order, range(10)), partition=partition)
+    shop.prices.produce([price(f"item{it}", it + 1) for it in range(10)], partition=partition)
+    for topic in (shop.orders, shop.prices):
+        admin = topic.admin()
+        for deleted in admin.delete_records([TopicPartition(topic.name, partition, 9)]).values():
+            deleted.result()
+    node = shop.node.start().ready() if partition else shop.start(ORDERS, PRICES, level=4)
+    for name in ("orders", "prices"):
+        shop.sync(name)
+
+    node.command("upgrade")
+    for _ in ("after the upgrade", "after a crash"):
+        for name in ("orders", "prices"):
+            assert "--complete" in str(shop.sync(name)["warnings"])
+        assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((1, PARTIAL), (None, PARTIAL))
+        node.kill()
+        node.start().ready()
+
+    shop.orders.produce(map(order, range(10)), partition=partition)
+    shop.prices.produce([price(f"item{it}", it + 1) for it in range(10)], partition=partition)
+    for name in ("orders", "prices"):
+        shop.sync(name, "--accept", "--complete")
+        assert "retention" not in str(shop.sync(name, "--compare")["warnings"])
+    assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((10, []), (1, []))
+
+
 def test_loss_cancels_a_backfill_that_would_delay_its_flags(shop, monkeypatch):
     # The backfill of this table waits for the marker of its export.
     fields = {"item": "item", "price": {"path": "price", "type": "int"}}

@@ -46,6 +46,12 @@ pub fn split(mut key: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// The integer of which `part` is the plain spelling. `007` and `+7` have none, because they are other keys than `7`.
+#[must_use]
+pub fn plain_integer(part: &str) -> Option<i64> {
+    part.parse::<i64>().ok().filter(|int| int.to_string() == part)
+}
+
 /// Like [`split`], for display.
 #[must_use]
 pub fn parts(key: &[u8]) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! Makes the records of a decision log from the rows of a read or a push.
 
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::key::plain_integer;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::{DecisionLog, PushValues};
 use featuregrid_protocol::sinks::SinkRecord;
@@ -80,9 +81,8 @@ impl SinkEvaluator {
             let column = &self.sink.slots[slot];
             record.values[slot] = match inputs.remove(column.name.as_str()).unwrap_or(Value::Null) {
                 Value::Text(key) if column.of == ResultType::Scalar(ValueType::Int) => {
-                    let int = key.parse::<i64>().ok().filter(|int| int.to_string() == *key);
                     let invalid = || format!("the join key `{}` is not a plain whole number of 64 bits", column.name);
-                    Value::Int(int.ok_or_else(invalid)?.into())
+                    Value::Int(plain_integer(&key).ok_or_else(invalid)?.into())
                 }
                 value => Self::slot_value(value),
             };

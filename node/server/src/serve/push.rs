@@ -305,8 +305,12 @@ async fn read_before_and_after(
     }
 
     let all_answers = AnswerColumns { selections: &selections, answers: &columns };
-    let served = decisions::served_call(plan, &groups, read.views(), &sent_in_read_order, all_answers);
-    node.sinks.log_decision(DecisionCall { id: decision_id, service, kind: CallKind::Push }, &served);
+    let needs_spine = with_spine || plan.logs_decisions(service);
+    let served =
+        needs_spine.then(|| decisions::served_call(plan, &groups, read.views(), &sent_in_read_order, all_answers));
+    if let Some(served) = &served {
+        node.sinks.log_decision(DecisionCall { id: decision_id, service, kind: CallKind::Push }, served);
+    }
 
     let layout =
         ReplyLayout::new(plan, caller, ResolvedRead::of_read(plan, read, requested.clone()).of_service(service));
@@ -321,7 +325,7 @@ async fn read_before_and_after(
         let mut reply = Vec::new();
         let options = ReplyOptions { needs_types: true, ..ReplyOptions::default() };
         layout.write(&mut reply, node, plan, answers, options, |name| unsupplied.contains(name));
-        if with_spine && row < served.rows() {
+        if let Some(served) = served.as_ref().filter(|served| with_spine && row < served.rows()) {
             write_spine(&mut reply, &[served.spine_json(row)]);
         }
         v1::GetFeaturesResponse::decode(reply.as_slice()).map_err(wire::malformed)

@@ -11,6 +11,7 @@ use featuregrid_actors::training::{EventPlace, EventRows, VisibilityCutoff};
 use featuregrid_files::arrow;
 use featuregrid_protocol::expression::{ResultType, ValueType};
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::key::plain_integer;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -148,7 +149,7 @@ fn arrays(
 /// `None` unless every key is the plain text of a whole number.
 fn integer_keys(keys: &[&Value]) -> Option<ArrayRef> {
     let integers = keys.iter().map(|key| match key {
-        Value::Text(text) => text.parse::<i64>().ok().filter(|int| int.to_string() == **text).map(Some),
+        Value::Text(text) => plain_integer(text).map(Some),
         _ => Some(None),
     });
     Some(Arc::new(integers.collect::<Option<Int64Array>>()?))

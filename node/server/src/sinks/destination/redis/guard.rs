@@ -32,7 +32,7 @@ impl GuardTail {
         let passed = plan.erasures.all().iter().rfind(|erasure| erasure.index <= record.index);
         let parts = key::parts(&record.key);
         let is_integer = |name| to.entity_types.get(name).is_some_and(|of| *of != EntityKeyType::Text);
-        let is_respelled = |part: &String| part.parse::<i64>().is_ok_and(|int| int.to_string() != *part);
+        let is_respelled = |part: &String| part.parse::<i64>().is_ok() && key::plain_integer(part).is_none();
         let is_ambiguous = match to.layout {
             RedisLayout::Plain => parts.len() > 1 && parts.iter().any(|part| part.contains(':')),
             RedisLayout::Feast => key_names(sink).zip(&parts).any(|(name, it)| is_integer(name) && is_respelled(it)),

@@ -42,6 +42,12 @@ struct GroupMember {
     entities: WrittenEntities,
 }
 
+impl GroupMember {
+    fn guard(&self) -> &ValueName {
+        &self.names[0]
+    }
+}
+
 /// The types of entity that the definitions of a sink have. Only in the plain layout can two types have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WrittenEntities {
@@ -63,6 +69,43 @@ enum ValueOwner {
     Later,
     /// The sink has no guard here.
     NoGuard,
+}
+
+/// What one sink's guard tells about the values under a name.
+#[derive(Clone, Copy)]
+struct SinkClaim<'g, 's> {
+    name: &'g str,
+    sink: &'g GroupMember,
+    guard: Option<&'s Vec<u8>>,
+    owner: ValueOwner,
+}
+
+impl SinkClaim<'_, '_> {
+    fn has_written_erased(&self) -> bool {
+        self.owner == ValueOwner::Erased && self.sink.entities == WrittenEntities::OfGroup
+    }
+
+    fn may_have_written_erased(&self) -> bool {
+        matches!(self.owner, ValueOwner::Erased | ValueOwner::Unknown) && self.guard.is_some()
+    }
+
+    /// Whether this sink has written another entity, but an erased one may have overwritten a value of it.
+    fn is_contested(&self, suspect: &BTreeSet<&ValueName>) -> bool {
+        self.owner == ValueOwner::Other && self.sink.names.iter().any(|name| suspect.contains(name))
+    }
+
+    /// Whether a guard that seems to be an erased entity's may be that of another entity.
+    fn is_ambiguous(&self, entity: &StoredEntity) -> bool {
+        let Some(guard) = self.guard.filter(|_| self.owner == ValueOwner::Erased) else { return false };
+        // An integer may also stand for `007`, unless the guard tells. After one resend, all guards do.
+        let may_be_respelled = GuardTail::parse(guard).is_none() && !entity.possible_keys.is_empty();
+        self.sink.entities == WrittenEntities::Both || may_be_respelled
+    }
+
+    /// The owner, given the `suspect` names, under which any sink of the group may have written an erased entity.
+    fn decided_owner(&self, entity: &StoredEntity, suspect: &BTreeSet<&ValueName>) -> ValueOwner {
+        if self.is_contested(suspect) || self.is_ambiguous(entity) { ValueOwner::Unknown } else { self.owner }
+    }
 }
 
 /// The values of erased entities under one name.
@@ -143,42 +186,38 @@ impl<'p> SinkGroup<'p> {
         stored: &BTreeMap<&ValueName, Vec<u8>>,
         stamp_of: &StampLookup<'_>,
     ) -> ErasedValues<'_> {
-        let owner_of = |sink: &GroupMember| self.owner(sink, entity, stored.get(&sink.names[0]), stamp_of);
-        let owners = Vec::from_iter(self.sinks.iter().map(|(name, sink)| (*name, sink, owner_of(sink))));
-        let names_of = |wanted: &dyn Fn(&GroupMember, ValueOwner) -> bool| {
-            let sinks = owners.iter().filter(|(_, sink, owner)| wanted(sink, *owner));
-            BTreeSet::from_iter(sinks.flat_map(|(_, sink, _)| &sink.names).filter(|name| stored.contains_key(name)))
+        let claims = self.sinks.iter().map(|(name, sink)| {
+            let guard = stored.get(sink.guard());
+            SinkClaim { name, sink, guard, owner: self.owner(sink, entity, guard, stamp_of) }
+        });
+        let claims = Vec::from_iter(claims);
+        let stored_names = |wanted: fn(&SinkClaim<'_, '_>) -> bool| {
+            let names = claims.iter().filter(|claim| wanted(claim)).flat_map(|claim| &claim.sink.names);
+            BTreeSet::from_iter(names.filter(|name| stored.contains_key(name)))
         };
-        let mut retained = names_of(&|_, owner| owner == ValueOwner::Later);
-        let mut certain =
-            names_of(&|sink, owner| owner == ValueOwner::Erased && sink.entities == WrittenEntities::OfGroup);
-        let has_written_erased = |sink: &GroupMember, owner| {
-            matches!(owner, ValueOwner::Erased | ValueOwner::Unknown) && stored.contains_key(&sink.names[0])
-        };
-        let suspect = &names_of(&has_written_erased) - &retained;
+
+        let mut retained = stored_names(|claim| claim.owner == ValueOwner::Later);
+        let suspect = &stored_names(|claim| claim.may_have_written_erased()) - &retained;
+        let mut certain = stored_names(|claim| claim.has_written_erased());
         if entity.join_keys.iter().any(|key| stamp_of(key).is_some()) {
             certain.extend(&self.former_names);
         }
 
         let mut erased = ErasedValues { names: self.former_names.iter().collect(), ..ErasedValues::default() };
-        for &(name, sink, owner) in &owners {
+        for claim in &claims {
+            let SinkClaim { name, sink, .. } = *claim;
             // The values must stay if any sink writes here before the deletion.
-            erased.guards.push(&sink.names[0]);
-            let is_contested = owner == ValueOwner::Other && sink.names.iter().any(|name| suspect.contains(name));
-            // An integer may also stand for `007`, unless the guard tells. After one resend, all guards do.
-            let may_be_other = |guard: &Vec<u8>| {
-                sink.entities == WrittenEntities::Both
-                    || (GuardTail::parse(guard).is_none() && !entity.possible_keys.is_empty())
-            };
-            let is_doubtful = owner == ValueOwner::Erased && stored.get(&sink.names[0]).is_some_and(may_be_other);
-            match (if is_contested || is_doubtful { ValueOwner::Unknown } else { owner }, sink.recovery) {
+            erased.guards.push(sink.guard());
+            match (claim.decided_owner(entity, &suspect), sink.recovery) {
                 (ValueOwner::NoGuard, _) => {}
                 (ValueOwner::Other | ValueOwner::Later, _) => retained.extend(&sink.names),
                 (ValueOwner::Unknown, ValueRecovery::Impossible) => {
                     erased.spared.push(name);
                     retained.extend(&sink.names);
-                    // The guards of the erased entity stay too, so that a search still finds the doubtful values.
-                    retained.extend(self.sinks.values().filter(|_| is_contested).map(|sink| &sink.names[0]));
+                    if claim.is_contested(&suspect) {
+                        // The guards of the erased entity stay too, so that a search still finds the doubtful values.
+                        retained.extend(self.sinks.values().map(GroupMember::guard));
+                    }
                 }
                 (ValueOwner::Unknown, ValueRecovery::Resend) => {
                     erased.resends.push(name);
@@ -193,6 +232,7 @@ impl<'p> SinkGroup<'p> {
         erased
     }
 
+    /// Whose values a sink has stored, to judge by its own guard alone.
     fn owner(
         &self,
         sink: &GroupMember,

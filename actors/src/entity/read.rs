@@ -15,22 +15,24 @@
 //! a window, the pass records the totals as that window's result.
 //!
 //! The edge of an *exact* window may lie inside a tile, so such tiles also store their individual rows. The exception
-//! is a *crowded* interval, which has too many.
+//! is a *crowded* interval, which has too many. The totals of the rows on either side of that edge are cached, and slide
+//! with it.
 
 use std::ops::Range;
 
 use featuregrid_protocol::time::Timestamp;
 
+use super::cell_cache::{CutSide, RowBatchOfTile};
 use super::merge_cache::{CACHED_TILES_MIN, MergeCache, SegmentId};
 use super::page::{EntityPage, PageMemory};
-use super::raw::{RawRow, RawRows};
+use super::rows::{StoredRows, TileRows};
 use super::tiles::TileSlice;
 use crate::aggregate::{CellForm, merge};
 use crate::window::{
     LadderShape, PassInterval, SessionExtent, SessionPiece, WindowGroup, WindowPass, WindowResults, WindowTail,
 };
 
-/// Cells are cached only for more tiles than this. Merging fewer is faster than a cache lookup.
+/// Cells are cached only for more tiles or rows than this. Merging fewer is faster than a cache lookup.
 const CACHED_CELLS_MIN: usize = 32;
 
 /// Consecutive tiles that are merged in one step. The tiles `start..closed_end` are *closed*, and may come from a
@@ -42,6 +44,16 @@ struct TileBatch {
     start: usize,
     closed_end: usize,
     end: usize,
+}
+
+/// A tile that contains the edge of an exact window of `group`.
+#[derive(Clone, Copy)]
+struct CutTile<'a> {
+    group: usize,
+    start: Timestamp,
+    rows: &'a StoredRows,
+    /// Whether the lifetime aggregate needs the rows that lie in no window.
+    is_needed_whole: bool,
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
@@ -57,10 +69,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Whether a cache would pay off. The cells of plain windows merge so fast that a cache is not worth its memory.
+    /// Beside the rows that exact windows store, that memory is negligible.
     #[inline]
     fn gains_by_cache(&self, WindowGroup { anchor, .. }: &WindowGroup) -> bool {
         let is_costly_to_merge = !self.shape.collection_specs.is_empty() || anchor.is_decaying();
-        if is_costly_to_merge {
+        if self.shape.exact {
+            self.tiles_len() > 0
+        } else if is_costly_to_merge {
             self.tiles_len() > CACHED_TILES_MIN
         } else {
             anchor.session().is_some() && self.tiles_len() > CACHED_CELLS_MIN
@@ -115,22 +130,22 @@ impl<M: PageMemory> EntityPage<'_, M> {
             // The lifetime aggregate needs all of level 0.
             let needs_whole_level = is_finest && shape.lifetime;
             while part_start < batch_end {
-                // If a window edge cuts the tile, feed its rows individually. A tile without stored rows contains no
-                // edge, because edges in crowded intervals are rounded.
+                // If a window edge cuts the tile, feed its rows. A tile without stored rows contains no edge, because
+                // edges in crowded intervals are rounded.
+                let start = tiles.start(batch_end - 1);
                 if shape.exact
-                    && pass.cuts(tiles.start(batch_end - 1))
-                    && let Some(rows) = heap.rows(batch_end - 1).stored(shape)
+                    && pass.cuts(start)
+                    && let TileRows::Stored(rows) = heap.rows(batch_end - 1)
                 {
-                    for (row, texts) in rows.rev() {
-                        feed(shape, form, row, texts, pass);
-                    }
+                    let tile = CutTile { group, start, rows, is_needed_whole: needs_whole_level };
+                    self.read_cut_tile(tile, cache.as_deref_mut(), pass);
                     batch_end -= 1;
                     continue;
                 }
 
                 // `down_to` is the next window edge. `is_within` is false if the tiles down to it are newer than the
                 // window's end.
-                let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(batch_end - 1));
+                let PassInterval { is_within, down_to } = pass.advance_to(start);
                 if pass.is_past_all() && !needs_whole_level {
                     return;
                 }
@@ -161,6 +176,40 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 // The lifetime aggregate is the totals so far plus the page's lifetime cells, which sum up all tiles
                 // that have left level 0. These tiles precede every valid evaluation time.
                 pass.close_lifetime(shape, self.lifetime(), heap.lifetime());
+            }
+        }
+    }
+
+    /// Feeds the rows of a tile, newest first, in one batch per interval between two window edges.
+    fn read_cut_tile(&self, tile: CutTile<'_>, mut cache: Option<&mut MergeCache>, pass: &mut WindowPass<'_>) {
+        let shape = self.shape;
+        let form = self.form();
+        let CutTile { group, start, rows, is_needed_whole } = tile;
+        let row_count = rows.len(shape);
+        let mut batch_end = row_count;
+        while batch_end > 0 {
+            let PassInterval { is_within, down_to } = pass.advance_to(rows.ts(shape, batch_end - 1));
+            if pass.is_past_all() && !is_needed_whole {
+                return;
+            }
+            let range = rows.first_from(shape, down_to, batch_end)..batch_end;
+            batch_end = range.start;
+            if !is_within {
+                continue;
+            }
+
+            if !shape.collection_specs.is_empty() {
+                for (row, texts) in rows.with_texts(shape, range.clone()).rev() {
+                    row.gather(shape, texts, pass.collected());
+                }
+            }
+            match cache.as_deref_mut().filter(|_| range.len() > CACHED_CELLS_MIN) {
+                Some(cache) => {
+                    let id = CutSide { group, window: pass.closed_windows(), has_newest_row: range.end == row_count };
+                    let batch = RowBatchOfTile { id, tile_start: start, stored: rows, range };
+                    cache.cells.add_rows(pass.running(), shape, form, batch);
+                }
+                None => rows.slice(shape, range).add_to(form, pass.running()),
             }
         }
     }
@@ -242,8 +291,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Whether a tile-aligned interval has too many rows to store them individually.
     fn is_crowded(&self, piece: &Range<Timestamp>) -> bool {
         let raw = (0..self.raw_len()).filter(|index| piece.contains(&self.raw(*index).ts())).count();
-        let tiles = self.tiles_before(piece.start)..self.tiles_before(piece.end);
-        let tiled: u64 = tiles.map(|index| self.shape.cells.n(self.tile(index).1, self.form(), 0)).sum();
+        let tiles = self.tiles();
+        let from_start = tiles.first_from(piece.start, 0..self.tiles_len())..self.tiles_len();
+        let within = from_start.take_while(|index| tiles.start(*index) < piece.end);
+        let tiled: u64 = within.map(|index| self.shape.cells.n(tiles.cells(index), self.form(), 0)).sum();
         raw as u64 + tiled > self.shape.exact_rows_max as u64
     }
 
@@ -297,15 +348,5 @@ fn feed_cells(
         shape.cells.merge_tiles(pass.running(), form, tiles.words(closed_end..end));
     } else {
         shape.cells.merge_tiles(pass.running(), form, tiles.words(start..end));
-    }
-}
-
-/// Feeds one row if it lies in a remaining window.
-fn feed(shape: &LadderShape, form: CellForm, row: RawRow<'_>, texts: &[Option<Box<str>>], pass: &mut WindowPass<'_>) {
-    if pass.advance_to(row.ts()).is_within {
-        RawRows::new(shape, row.words(), 1).add_to(form, pass.running());
-        if !shape.collection_specs.is_empty() {
-            row.gather(shape, texts, pass.collected());
-        }
     }
 }

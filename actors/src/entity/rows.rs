@@ -4,8 +4,13 @@
 //! Invariant: a tile stores all its rows up to its shape's `exact_rows_max`, and none beyond. So merged tiles store the
 //! same rows as a single tile would.
 
+use std::ops::Range;
+
+use featuregrid_protocol::time::Timestamp;
+
 use super::heap::{RowTexts, bytes_of};
-use super::raw::RawRow;
+use super::raw::{RawRow, RawRows};
+use super::tiles::first_at_or_after;
 use crate::window::LadderShape;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,12 +69,7 @@ impl TileRows {
         shape: &'a LadderShape,
     ) -> Option<impl DoubleEndedIterator<Item = (RawRow<'a>, &'a [Option<Box<str>>])>> {
         let Self::Stored(stored_rows) = self else { return None };
-        let rows = stored_rows.words.chunks_exact(shape.row_words()).enumerate();
-        Some(
-            rows.map(|(at, words)| {
-                (RawRow::new(shape, words), stored_rows.texts.get(at).map_or(&[][..], |texts| texts))
-            }),
-        )
+        Some(stored_rows.with_texts(shape, 0..stored_rows.len(shape)))
     }
 
     /// Heap bytes in use.
@@ -86,8 +86,31 @@ impl TileRows {
 }
 
 impl StoredRows {
-    fn len(&self, shape: &LadderShape) -> usize {
+    pub(super) fn len(&self, shape: &LadderShape) -> usize {
         self.words.len() / shape.row_words()
+    }
+
+    pub(super) fn ts(&self, shape: &LadderShape, index: usize) -> Timestamp {
+        RawRow::new(shape, &self.words[index * shape.row_words()..]).ts()
+    }
+
+    /// The first of the rows before the index `end` that is at or after `ts`, or `end`.
+    pub(super) fn first_from(&self, shape: &LadderShape, ts: Timestamp, end: usize) -> usize {
+        first_at_or_after(ts, 0..end, |index| self.ts(shape, index))
+    }
+
+    pub(super) fn slice<'a>(&'a self, shape: &'a LadderShape, range: Range<usize>) -> RawRows<'a> {
+        let row_words = shape.row_words();
+        RawRows::new(shape, &self.words[range.start * row_words..range.end * row_words], range.len())
+    }
+
+    pub(super) fn with_texts<'a>(
+        &'a self,
+        shape: &'a LadderShape,
+        range: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (RawRow<'a>, &'a [Option<Box<str>>])> {
+        let texts = range.clone().map(|at| self.texts.get(at).map_or(&[][..], |texts| texts));
+        self.slice(shape, range).iter().zip(texts)
     }
 
     fn add(&mut self, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {

@@ -52,16 +52,22 @@ impl<'a> TileSlice<'a> {
 
     /// The first tile in `range` that starts at or after `ts`, or `range.end`.
     pub(super) fn first_from(self, ts: Timestamp, range: Range<usize>) -> usize {
-        let mut low = range.start;
-        let mut high = range.end;
-        while low < high {
-            let middle = low.midpoint(high);
-            if self.start(middle) < ts {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
+        first_at_or_after(ts, range, |index| self.start(index))
     }
+}
+
+/// The first index in `range` whose time is at or after `ts`, or `range.end`. The times must be ascending.
+#[inline]
+pub(super) fn first_at_or_after(ts: Timestamp, range: Range<usize>, time_of: impl Fn(usize) -> Timestamp) -> usize {
+    let mut low = range.start;
+    let mut high = range.end;
+    while low < high {
+        let middle = low.midpoint(high);
+        if time_of(middle) < ts {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low
 }

@@ -43,7 +43,9 @@ pub use filter::KeyFilter;
 pub use history::{AcceptedDrafts, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
 pub use import_stages::{ImportStages, ServedImport, import_of};
 pub use in_memory::MemorySpillFile;
-pub use queries::{QueryHandler, QueryScope, TrainingMode, TrainingQueries, VisibilityCutoff, VisibleEnd};
+pub use queries::{
+    QueryAppender, QueryHandler, QueryScope, TrainingMode, TrainingQueries, VisibilityCutoff, VisibleEnd,
+};
 pub use replay::{ReplayCounts, ReplayShard, TrainingPart, TrainingReplay};
 pub use result_batch::{QueryResult, ResultBatch};
 pub use rows::{EventChunk, KeyBuckets, RowBuckets, SpillFile};

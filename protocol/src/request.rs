@@ -306,9 +306,8 @@ fn check(
     check_count(columns.len(), entities)?;
 
     let declared = || views.iter().flat_map(|view| plan.reads().readable(*view).request());
-    let mut seen = BTreeSet::new();
     let mut bytes = 0;
-    for RawRequestColumn { name, values } in columns {
+    for (at, RawRequestColumn { name, values }) in columns.iter().enumerate() {
         let owned = || (*name).to_owned();
         if !declared().any(|known| known.name == *name) {
             let known: BTreeSet<&str> = declared().map(|known| known.name.as_str()).collect();
@@ -317,7 +316,7 @@ fn check(
                 known: known.into_iter().map(str::to_owned).collect(),
             });
         }
-        if !seen.insert(*name) {
+        if columns[..at].iter().any(|earlier| earlier.name == *name) {
             return Err(RequestValueError::Duplicate(owned()));
         }
 

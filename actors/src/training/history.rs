@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPosition};
+use featuregrid_protocol::position::{LogCursor, PartitionCounters};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -209,7 +209,10 @@ impl HistoryPartition {
     /// Updates `span` and `advances` for the record that the decoder has just processed.
     #[inline]
     fn note(&mut self, offset: Offset, applied_at: Option<Timestamp>, mode: TrainingMode) {
-        let PartitionPosition { next, max, .. } = *self.decoder.position();
+        // The decoder has just stored both fields of its position. Loading them together would stall the CPU until all
+        // earlier stores have finished, and those of the previous rows miss the cache.
+        let next = offset + 1;
+        let max = self.decoder.position().max;
         // A record of the initial backlog is visible from its event time. The partition's maximum is used in place of
         // that time, because visibility times must not decrease.
         let applied_at = if offset < self.backlog_end { applied_at.map(|time| time.min(max)) } else { applied_at };

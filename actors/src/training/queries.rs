@@ -120,6 +120,11 @@ pub(super) struct QueriedEntity {
 
 impl QueriedEntity {
     #[inline]
+    fn new(view: usize, key: &[u8]) -> Self {
+        Self { view: view as u16, hash: KeyHash::of(key), key: SmallVec::from_slice(key) }
+    }
+
+    #[inline]
     pub(super) fn is(&self, view: u16, key: &[u8]) -> bool {
         self.view == view && *self.key == *key
     }
@@ -299,6 +304,46 @@ pub struct TrainingQueries {
     heap_bytes: usize,
 }
 
+/// Adds queries, and finds their entities a block at a time, so that the cache misses overlap. Dropping it completes the
+/// last block.
+#[derive(Debug)]
+pub struct QueryAppender<'q> {
+    queries: &'q mut TrainingQueries,
+    /// The entities of the last queries of the list, which do not have their indexes yet.
+    pending: Vec<QueriedEntity>,
+}
+
+impl QueryAppender<'_> {
+    /// As [`TrainingQueries::push`].
+    pub fn push(&mut self, view: usize, key: &[u8], as_of: Timestamp, cutoff: &VisibilityCutoff) {
+        self.queries.push_for_entity(u32::MAX, view, as_of, cutoff);
+        self.pending.push(QueriedEntity::new(view, key));
+        if self.pending.len() == INTERNED_TOGETHER {
+            self.intern_pending();
+        }
+    }
+
+    fn intern_pending(&mut self) {
+        let queries = &mut *self.queries;
+        for queried in &self.pending {
+            let hash = KeyFilter::hash(queried.view, queried.hash);
+            let found = queries.index.find(hash, |(other, _)| *other == hash);
+            std::hint::black_box(found.map(|(_, entity)| queries.entities[*entity as usize].key.len()));
+        }
+        let first = queries.list.len() - self.pending.len();
+        for (query, queried) in (first..).zip(self.pending.drain(..)) {
+            queries.list[query].entity = queries.intern_entity(queried);
+        }
+    }
+}
+
+impl Drop for QueryAppender<'_> {
+    fn drop(&mut self) {
+        self.intern_pending();
+    }
+}
+
+const INTERNED_TOGETHER: usize = 128;
 /// Approximate memory per offset of a token.
 const OFFSET_BYTES: usize = 24;
 
@@ -326,11 +371,20 @@ impl TrainingQueries {
     /// # Panics
     /// If the plan has no such view, or the number of entities exceeds 32 bits.
     pub fn push(&mut self, view: usize, key: &[u8], as_of: Timestamp, cutoff: &VisibilityCutoff) {
+        let entity = self.intern_entity(QueriedEntity::new(view, key));
+        self.push_for_entity(entity, view, as_of, cutoff);
+    }
+
+    /// For many queries, a faster way to [`Self::push`] them.
+    pub fn appender(&mut self) -> QueryAppender<'_> {
+        QueryAppender { queries: self, pending: Vec::with_capacity(INTERNED_TOGETHER) }
+    }
+
+    fn push_for_entity(&mut self, entity: u32, view: usize, as_of: Timestamp, cutoff: &VisibilityCutoff) {
         let earliest = self.reaches[view].map_or(Timestamp::MIN, |reach| as_of - reach);
         self.scope.reach(self.plan.views[view].source, earliest);
         self.scope.last_as_of = self.scope.last_as_of.max(as_of);
 
-        let entity = self.entity(view as u16, key);
         if let Some(time) = cutoff.known_at().filter(|_| self.scope.known == TrainingMode::AsKnown) {
             self.scope.has_times = true;
             self.scope.known_until = self.scope.known_until.max(time);
@@ -397,18 +451,20 @@ impl TrainingQueries {
     }
 
     /// Interns an entity and returns its index.
-    fn entity(&mut self, view: u16, key: &[u8]) -> u32 {
-        let key_hash = KeyHash::of(key);
-        let hash = KeyFilter::hash(view, key_hash);
-        let is_match = |(other, entity): &(u64, u32)| *other == hash && self.entities[*entity as usize].is(view, key);
+    #[inline]
+    fn intern_entity(&mut self, queried: QueriedEntity) -> u32 {
+        let hash = KeyFilter::hash(queried.view, queried.hash);
+        let is_match = |(other, entity): &(u64, u32)| {
+            *other == hash && self.entities[*entity as usize].is(queried.view, &queried.key)
+        };
         if let Some((_, known)) = self.index.find(hash, is_match) {
             return *known;
         }
 
         let entity = self.entities.len();
         assert!(entity < u32::MAX as usize, "entities are numbered in 32 bits");
-        self.heap_bytes += key.len();
-        self.entities.push(QueriedEntity { view, hash: key_hash, key: key.into() });
+        self.heap_bytes += queried.key.len();
+        self.entities.push(queried);
         self.index.insert_unique(hash, (hash, entity as u32), |(hash, _)| *hash);
         entity as u32
     }

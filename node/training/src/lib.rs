@@ -247,13 +247,15 @@ impl TrainingJob<'_> {
         // Collect the queries. `places` records where the answer to each belongs: its spine row and its read index.
         let mut queries = TrainingQueries::new(Arc::clone(plan), known);
         let mut places = QueryPlaces::new(plan, round.spine);
+        let mut appender = queries.appender();
         round.for_each(plan, answers, |query| {
             if (pass.has_row)(query.row) {
-                queries.push(query.view, query.key, query.as_of, query.cutoff);
+                appender.push(query.view, query.key, query.as_of, query.cutoff);
                 places.push(&query);
             }
             Ok(())
         })?;
+        drop(appender);
         progress.evaluated.set(0);
         progress.queries.set(places.len() as u64);
 

@@ -128,3 +128,78 @@ pub(super) fn token_entry(plan: &Plan, read: usize, as_of: Timestamp, token: &Of
     };
     json!({ "as_of": as_of.to_string(), "offsets": offsets })
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+    use featuregrid_protocol::range::RangeId;
+    use featuregrid_protocol::value::{EdgePrecision, PackedReadings};
+
+    use super::*;
+    use crate::shard::ReadingContext;
+
+    /// The view `a` reads its key as an integer, and `b` as a text.
+    const DEFINITIONS: &str = "version: 2
+project: p
+entities: { user: { join_keys: [user] } }
+sources:
+  s: { fields: { user: { path: user, type: int } }, event_timestamp: ts }
+  t: { fields: { user: { path: user, type: text } }, event_timestamp: ts }
+feature_views:
+  a: { entity: user, source: s, request: { amount: decimal(2) }, features: { n: { count: true, window: 1h } } }
+  b: { entity: user, source: t, request: { amount: int }, features: { m: { count: true, window: 1h } } }
+";
+
+    /// The spine of a call in which each view has got a key and an unscaled amount. `b` is read a second after `a`.
+    fn spine(inputs: [(&str, i64); 2]) -> serde_json::Value {
+        let plan = compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap();
+        let keys = inputs.map(|(user, _)| {
+            let mut key = Vec::new();
+            key::encode([user], &mut key);
+            [Arc::from(key)]
+        });
+        let request = inputs.map(|(_, amount)| TypedRequestColumns::of_one(vec![TypedRequestValue::Number(amount)]));
+        let contexts = [1_000_000, 2_000_000].map(|micros| ReadingContext {
+            evaluation_time: Timestamp(micros),
+            edge: EdgePrecision::Exact,
+            index: plan.index,
+            newest_event: None,
+            range: RangeId::WHOLE,
+        });
+        let offsets =
+            plan.views.iter().zip([5, 9]).map(|(view, next)| (PartitionId::of(view.source, 3).unwrap(), next));
+        let token = Arc::new(OffsetVector(offsets.collect()));
+        let readings = PackedReadings::default();
+        let answer = |context| vec![ViewAnswer { context, readings: readings.slice(0..0), token: &token }];
+
+        let call = ServedCall {
+            plan: &plan,
+            keys: keys.iter().map(|keys| &keys[..]).enumerate().collect(),
+            request: request.iter().enumerate().collect(),
+            selections: &[0, 1].map(|view| ResultSelection::whole(&plan, view)),
+            answers: &contexts.each_ref().map(answer),
+        };
+        serde_json::from_str(&call.spine_json(0)).unwrap()
+    }
+
+    #[test]
+    fn row_has_the_latest_time_and_for_each_view_the_offsets_of_its_source() {
+        let row = spine([("7", 300), ("7", 3)]);
+        assert_eq!(row["as_of"], Timestamp(2_000_000).to_string());
+        let tokens: serde_json::Value = serde_json::from_str(row["tokens"].as_str().unwrap()).unwrap();
+        assert_eq!(tokens["a"], json!({"as_of": Timestamp(1_000_000).to_string(), "offsets": {"s": {"3": 5}}}));
+        assert_eq!(tokens["b"]["offsets"], json!({"t": {"3": 9}}));
+    }
+
+    #[test]
+    fn key_is_spelled_as_the_caller_has_sent_it() {
+        assert_eq!(spine([("7", 300), ("007", 3)])["user"], "007");
+    }
+
+    #[test]
+    fn no_row_stands_for_views_with_different_inputs() {
+        assert!(spine([("7", 300), ("8", 3)]).is_null());
+        assert!(spine([("7", 300), ("7", 4)]).is_null());
+    }
+}

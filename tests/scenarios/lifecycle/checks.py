@@ -67,10 +67,19 @@ def check_definitions(world):
 
 def check_reads(world):
     """One read of all features of all users. Its replies are kept for later checks."""
-    model, columns = world.model, world.model.definitions.columns()
+    rows = read_all_users(world, features=list(world.model.definitions.views))
+    check_replies(world, world.model.definitions.columns(), rows, rows.spine())
+
+
+def read_all_users(world, **selection):
+    model = world.model
     options = {"as_of": datetime.fromtimestamp(model.now, UTC), "at_least": model.ends(), "full_names": True}
-    rows = world.deployment.client.get(list(model.definitions.views), [{"user": it} for it in USERS], **options)
-    for user, row, spine in zip(USERS, rows, rows.spine(), strict=True):
+    return world.deployment.client.get(entities=[{"user": it} for it in USERS], **selection, **options)
+
+
+def check_replies(world, columns, rows, spines):
+    model = world.model
+    for user, row, spine in zip(USERS, rows, spines, strict=True):
         spine = spine | {"tokens": json.loads(spine["tokens"])}
         world.replies.append(Reply(user, model.now, columns, dict(row), row.flags, spine, model.intervals))
     for reply in world.replies[-len(USERS) :]:

@@ -16,6 +16,7 @@ MINUTE, HOUR, DAY = 60, 3600, 86_400
 NEVER = float("-inf")
 SOURCE = "payments"
 USER = "user"
+SERVICE, DECISIONS = "scoring", "decisions"
 LATENESS = 30 * MINUTE
 # The length and the default hop of each window, from docs/reference/windows.md.
 WINDOWS = {"2h": (2 * HOUR, MINUTE), "24h": (DAY, 30 * MINUTE), "7d": (7 * DAY, 6 * HOUR), "30d": (30 * DAY, DAY)}
@@ -153,6 +154,8 @@ class Definitions:
     # The topic of the exactly-once sink.
     deliveries: str | None = None
     sink_files_every: str = "1m"
+    # The view of a service that has a decision log.
+    logged_view: str | None = None
 
     def join_keys(self):
         """Without those that lookups compute."""
@@ -185,6 +188,9 @@ class Definitions:
         add_checkouts(document, self)
         add_clicks(document, self.clicks)
         sinks = {name: sink.document(self.sink_files_every) for name, sink in self.sinks.items()}
+        if self.logged_view:
+            document["feature_services"] = {SERVICE: [self.logged_view]}
+            sinks[DECISIONS] = {"trigger": "decision", "service": SERVICE, "parquet": {"every": "1s"}}
         document |= {"sinks": sinks} if sinks else {}
         add_deliveries(document, self.deliveries, SOURCE)
         return json.dumps(document, sort_keys=True)

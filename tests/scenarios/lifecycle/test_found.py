@@ -13,6 +13,7 @@ from .actions import (
     Import,
     KeepHistory,
     Late,
+    LogDecision,
     Midnight,
     OnTime,
     PushRows,
@@ -26,6 +27,7 @@ from .actions import (
     SetLookup,
     Split,
     SyncTable,
+    TrainFromEvents,
     WriteAgain,
     WriteFile,
 )
@@ -116,4 +118,11 @@ FOUND = {
 @pytest.mark.parametrize("name", FOUND)
 def test_sequence_that_once_failed(one_node, name):
     outcome = one_node.run(FOUND[name], checks_each_step=False)
+    assert not outcome.fault, str(outcome)
+
+
+def test_logged_decisions_and_spines_from_events_outlast_changes(one_node):
+    changes = [Apply(subject="view of lists"), Import(), Midnight(), OnTime(count=3)]
+    steps = [OnTime(count=4), LogDecision(), *changes, LogDecision(), Erase(), Restart(), TrainFromEvents()]
+    outcome = one_node.run(steps, checks_each_step=False)
     assert not outcome.fault, str(outcome)

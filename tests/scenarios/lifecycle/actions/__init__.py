@@ -47,7 +47,7 @@ from .table_sources import (
     WriteFile,
 )
 from .teams import Amend, ApplyFolder, ApplyOnly, RemoveProtected, UsageAfterRestart
-from .training import TrainFromEvents
+from .training import LogDecision, TrainFromEvents
 
 TABLE_ACTIONS = (
     *(WriteFile, WriteAgain, DeleteFile, ReplaceDay, UnfinishedExport, DeltaLog, SyncTable, PushRows),
@@ -91,7 +91,7 @@ BESIDE_SOURCES = (OnTime, Late, Apply, Rebuild, Import, Midnight, Restart, Resto
 RESTORE_ACTIONS = (Backup, RestoreBackup, EmptyFolder, Drill)
 BESIDE_RESTORES = (*[OnTime] * 5, *[Late, Replay] * 2, Repeat, Rebuild, Midnight, Restart, Restore, Split)
 ACTIONS = (
-    *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest, TrainFromEvents),
+    *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest, TrainFromEvents, LogDecision),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, Restore, LaggingPartition, Split, Evict, KeepHistory, CopyStore, Damage),
     *(Detach, Crash, Panic, Overload),

@@ -1,13 +1,18 @@
-"""Training sets whose rows are the events themselves."""
+"""Training sets whose rows are the events themselves, or those of a decision log."""
 
 from collections import Counter
+from dataclasses import replace
 from datetime import datetime
 
-from ..checks import compare, flags_of, train
-from ..definitions import DAY, SOURCE
-from ..deployment import iso
+import pyarrow.parquet as pq
+
+from ..checks import check_replies, compare, flags_of, read_all_users, train
+from ..definitions import DAY, DECISIONS, SERVICE, SOURCE, USER, pick
+from ..deployment import iso, until
+from ..model import USERS
 from ..world import require
-from .action import ViewAction
+from .action import ViewAction, choice
+from .changes import apply
 
 # The window of the feature `events`, which every view has.
 LABEL_SECONDS = 7 * DAY
@@ -44,3 +49,40 @@ class TrainFromEvents(ViewAction):
                 later = sum(time < it.time <= time + LABEL_SECONDS and label.takes(it, user) for it in events)
                 is_right = values["label"] == later and time + LABEL_SECONDS < model.now
                 require(is_right, "spine from events: label", f"{row}; the model has {later}")
+
+
+class LogDecision(ViewAction):
+    """A service with a decision log answers one call. All later training sets must reproduce the logged rows."""
+
+    which: int = choice(0, 1, 2)
+
+    def needs(self):
+        return [("get", "--decision-id")]
+
+    def run(self, world):
+        definitions = world.model.definitions
+        view = pick((name for name, it in definitions.views.items() if not it.is_keyless), self.which)
+        # The read of an erased user would store that key again.
+        if not view or any(join_key == USER for join_key, _ in world.model.erasures):
+            return
+        columns = {name: column for name, column in definitions.columns().items() if column.view == view}
+        apply(world, replace(definitions, logged_view=view))
+        world.catch_up()
+        decision = f"decision-{next(world.deployment.numbers)}"
+        replies = read_all_users(world, service=SERVICE, decision_id=decision)
+
+        def logged():
+            files = world.deployment.objects().glob(f"sinks/{DECISIONS}/*/*.parquet")
+            rows = (row for file in files for row in pq.read_table(file, partitioning=None).to_pylist())
+            found = {row["row"]: row for row in rows if row["decision_id"] == decision}
+            return len(found) == len(USERS) and [found[number] for number in sorted(found)]
+
+        rows = until("the decision is logged", logged)
+        for row, reply in zip(rows, replies, strict=True):
+            for name in columns:
+                served = row[f"served_{name.removeprefix(f'{view}__')}"]
+                require(served == reply[name], "decision log: other value", f"{name} of {row}; the reply has {reply}")
+        spines = [{name: row[name] for name in ("user", "as_of", "control_index", "tokens")} for row in rows]
+        check_replies(world, columns, replies, [it | {"as_of": it["as_of"].isoformat()} for it in spines])
+        world.counts["logged decision"] += 1
+        apply(world, definitions)

@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use featuregrid_base::terminal::escaped_line;
 use featuregrid_files::input::cell::{TableCell, is_number, json_object};
+use featuregrid_protocol::diagnostics::errors::with_lookalike;
 use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation};
 use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::time::Timestamp;
@@ -23,6 +24,13 @@ pub struct CaseMistake {
 impl CaseMistake {
     pub(crate) fn new(at: TextLocation, message: impl Display) -> Self {
         Self { line: at.line, column: at.column, message: escaped_line(&message.to_string()) }
+    }
+
+    /// Adds a hint if a character in `text` that only looks like a space or a quote may be the cause.
+    pub(crate) fn with_lookalike(self, text: &str) -> Self {
+        let lines = Vec::from_iter(text.lines());
+        let line = |number: usize| number.checked_sub(1).and_then(|at| lines.get(at)).copied().unwrap_or_default();
+        Self { message: with_lookalike(self.message, self.line, line), ..self }
     }
 }
 

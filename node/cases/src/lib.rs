@@ -35,8 +35,10 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// # Errors
 /// The first mistake in the file.
 pub fn run(plan: &Arc<Plan>, text: &str) -> Result<Vec<CaseReport>, CaseMistake> {
-    let root = document::parse(text.trim_start_matches(BYTE_ORDER_MARK))?;
-    TestCase::all(plan, &root)?.iter().map(|case| case.run(plan)).collect()
+    let body = text.trim_start_matches(BYTE_ORDER_MARK);
+    let explained = |mistake: CaseMistake| mistake.with_lookalike(body);
+    let root = document::parse(body).map_err(explained)?;
+    TestCase::all(plan, &root).map_err(explained)?.iter().map(|case| case.run(plan).map_err(explained)).collect()
 }
 
 #[derive(Debug)]
@@ -52,10 +54,11 @@ pub struct UpdatedCases {
 /// As [`run`].
 pub fn update(plan: &Arc<Plan>, text: &str) -> Result<UpdatedCases, CaseMistake> {
     let body = text.trim_start_matches(BYTE_ORDER_MARK);
-    let root = document::parse(body)?;
+    let explained = |mistake: CaseMistake| mistake.with_lookalike(body);
+    let root = document::parse(body).map_err(explained)?;
     let mut edited = EditedText::new(body);
-    for case in TestCase::all(plan, &root)? {
-        case.update(plan, &mut edited)?;
+    for case in TestCase::all(plan, &root).map_err(explained)? {
+        case.update(plan, &mut edited).map_err(explained)?;
     }
 
     let byte_order_mark = &text[..text.len() - body.len()];

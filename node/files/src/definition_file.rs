@@ -46,11 +46,12 @@ impl DefinitionInput {
     /// A file cannot be read, or the files cannot be merged.
     pub fn load(&self) -> anyhow::Result<LoadedDefinitions> {
         let files = self.files()?;
-        let (mut values, places) = self.variables()?;
+        let mut warnings = Vec::new();
+        let (mut values, places) = self.variables(&mut warnings)?;
 
         let set = DefinitionSet::merge(&self.name(), &files, &values, self.is_only)?;
         let empty = files.iter().filter(|file| files.len() > 1 && file.text.trim().is_empty());
-        let mut warnings: Vec<_> = empty.map(|file| format!("{}: warning: the file is empty", file.name)).collect();
+        warnings.extend(empty.map(|file| format!("{}: warning: the file is empty", file.name)));
         for name in values.keys() {
             // An unused variable is an error on the command line, but only a warning in a file.
             let Err(why) = set.require_variable(name) else { continue };
@@ -81,12 +82,16 @@ impl DefinitionInput {
     }
 
     /// Returns two maps by variable name: the values, and the `FILE:LINE` of those that come from a variable file.
-    fn variables(&self) -> anyhow::Result<(VariableValues, VariableValues)> {
+    fn variables(&self, warnings: &mut Vec<String>) -> anyhow::Result<(VariableValues, VariableValues)> {
         let mut values = VariableValues::new();
         let mut places = VariableValues::new();
         for path in &self.variable_files {
             let file = path.display().to_string();
-            for (name, word) in definition::read_variables(&text_file::read(path)?, &file)? {
+            let variables = definition::read_variables(&text_file::read(path)?, &file)?;
+            if variables.is_empty() {
+                warnings.push(format!("{file}: warning: the file sets no variable"));
+            }
+            for (name, word) in variables {
                 places.insert(name.clone(), format!("{file}:{}", word.at.line));
                 values.insert(name, word.value);
             }

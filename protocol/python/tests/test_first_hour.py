@@ -112,3 +112,11 @@ def test_mistakes_say_what_to_do() -> None:
         fg.infer(ROWS, key="shop", table=True)
     with pytest.raises(TypeError, match="one in each process"):
         pickle.dumps(fg.Client("127.0.0.1:1"))
+
+
+def test_push_many_to_a_table_names_the_cause() -> None:
+    with (
+        fg.LocalNode(PAYMENTS + SHOPS, tables={"shops": ROWS}, timeout=PATIENCE) as grid,
+        pytest.raises(fg.InvalidRequest, match="`shops` is a table"),
+    ):
+        grid.push_many("shops", ROWS)

@@ -172,7 +172,7 @@ impl ErrorCollector {
 
 /// Appends a hint if the line has a lookalike character, such as a no-break space. Also checks the previous non-empty
 /// line, because YAML detects a broken key only in the next line.
-fn with_lookalike<'t>(message: String, line: usize, text: impl Fn(usize) -> &'t str) -> String {
+pub fn with_lookalike<'t>(message: String, line: usize, text: impl Fn(usize) -> &'t str) -> String {
     let previous = (1..line).rev().find(|number| !text(*number).trim_ascii().is_empty());
     match [line].into_iter().chain(previous).find_map(|number| lookalikes::describe(number, text(number))) {
         Some(cause) => format!("{message}; {cause}"),

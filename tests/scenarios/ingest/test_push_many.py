@@ -123,6 +123,10 @@ def test_field_that_no_event_has_is_a_warning(servers):
     assert "no event has the field `amount`" in done.stderr
 
 
+def test_empty_input_is_a_warning(servers):
+    assert "the input has no event" in start(servers).command("push", "payments", "--events", "-", input="").stderr
+
+
 def test_node_of_release_0_2_is_named_as_too_old(servers, release_0_2):
     file = Payments(10).save(servers, "jsonl")
     done = start(servers, program=release_0_2).command("push", "payments", "--events", file, check=False)

@@ -177,6 +177,11 @@ def test_mistake_is_named_with_its_place(servers, mistake):
     assert f"shop.test.yaml{message}" in Folder(servers, cases=cases).run(code=1)
 
 
+def test_no_break_space_is_named(servers):
+    cases = SPEND_CASE.replace("spend_1h: ", "spend_1h:\u00a0", 1)
+    assert "has a no-break space (U+00A0)" in Folder(servers, cases=cases).run(code=1)
+
+
 def test_paths_select_cases_and_none_is_a_failure(servers):
     folder = Folder(servers)
     (folder.path / "more").mkdir()

@@ -76,6 +76,8 @@ def test_file_of_variables_may_have_any_name(servers):
 def test_empty_file_and_line_break_in_a_flag_are_named(servers):
     folder = folder_of(servers, {"shop.yaml": PLATFORM, "ads.yaml": ""})
     assert "ads.yaml: warning: the file is empty" in featuregrid("validate", folder).stderr
+    variables = servers.write("prod.vars", "# none yet\n")
+    assert "warning: the file sets no variable" in featuregrid("validate", folder, "--vars", variables).stderr
     assert "line break" in featuregrid("serve", "--var", "A=1\nB=2", check=False).stderr
 
 

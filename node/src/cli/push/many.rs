@@ -70,6 +70,9 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::connect(address, STARTUP_WAIT).await?;
     let prepared = prepare(arguments).await.context("no event was appended")?;
     print_warnings(&prepared.warnings);
+    if prepared.events == 0 {
+        remark!("warning: the input has no event");
+    }
 
     let mut tally = PushTally::default();
     let mut line = ProgressLine::default();

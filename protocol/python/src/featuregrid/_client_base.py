@@ -28,6 +28,7 @@ from ._tables import InputTable, Table
 from ._times import Duration, Time, from_micros, is_local_time, to_micros, to_seconds
 from ._values import Decimals, is_exact
 from ._waiting import CallContext, Steps, run_blocking
+from .errors import InvalidRequest
 from .results import PushCounts, Row, Rows
 
 
@@ -143,6 +144,8 @@ class ClientBase:
     def _push_many(self, source: str, events: Any, progress: bool | None, options: PushManyOptions) -> PushCounts:
         catalog = run_blocking(self._backend.fetch_catalog, self._timeout)
         catalog.source(source).require_events()
+        if catalog.source(source).is_table:
+            raise InvalidRequest(f"`{source}` is a table; `push` its rows one by one, or let it read files")
         with progress_bar(progress, "reading the events", "events") as show:
             return self._backend.push_many(catalog, source, events, options, show)
 

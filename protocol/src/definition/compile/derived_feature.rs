@@ -279,7 +279,7 @@ impl<'d> DerivedResolver<'d> {
         let list = self.view.request?;
         let message = format!("this view has no request value {}", quoted(name));
         if list.is_empty() {
-            let advice = format!("declare it, for example `request: {{ {name}: decimal(2) }}`");
+            let advice = format!("declare it with its type, such as `request: {{ {name}: text }}`, int or decimal(2)");
             return reject(errors, used.at, format!("{message}; {advice}"));
         }
         errors.add_unknown(used.at, message, name, self.request_values.keys().copied());

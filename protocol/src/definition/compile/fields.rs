@@ -100,6 +100,9 @@ impl<'d> FieldResolver<'d> {
                 word.at,
                 "the source has no field `event_time`; write event_time(), or [event_time] in a sequence",
             );
+        } else if let Some(constant) = ["true", "false"].into_iter().find(|it| it.eq_ignore_ascii_case(&word.value)) {
+            let name = quoted(&word.value);
+            errors.add(word.at, format!("the source has no field {name}; for the constant, write `{constant}`"));
         } else if self.list.is_some() {
             let known = self.by_name.keys().map(String::as_str).chain(self.computed.keys().copied());
             errors.add_unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);

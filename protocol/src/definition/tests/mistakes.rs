@@ -443,8 +443,13 @@ fn invalid_sections_are_reported() {
         ),
         (
             "    source: s\n",
+            "    source: s\n    where: TRUE\n",
+            "14:12 the source has no field `TRUE`; for the constant, write `true`",
+        ),
+        (
+            "    source: s\n",
             "    source: s\n    derived: { x: a_5m / request.amount }\n",
-            "14:26 this view has no request value `amount`; declare it, for example `request: { amount: decimal(2) }`",
+            "14:26 this view has no request value `amount`; declare it with its type, such as `request: { amount: text }`, int or decimal(2)",
         ),
         (
             "    source: s\n",

@@ -90,6 +90,8 @@ struct LookedUpView {
     /// Whether the view itself uses lookups that a repair may correct. A reading that depends on approximate lookups
     /// has the flag `inexact_input`.
     is_repairable: bool,
+    /// Whether the view is a table whose topic has lost records to retention.
+    has_lost_rows: bool,
 }
 
 struct LookedUpResult {
@@ -191,6 +193,7 @@ impl LookupEvaluator {
             results,
             arrival: ArrivalRule::of(source),
             versions: source.past.known_versions,
+            has_lost_rows: view.table.is_some() && source.past.lost_rows.is_some(),
             is_repairable: view.uses_lookups() && (self.is_live || source.past.derived.is_recorded),
         })
     }
@@ -439,8 +442,10 @@ impl LookupEvaluator {
             }
             // The live loader saw data that this fill lacks, so keep the recorded value.
             if input.is_recorded && lacks_events {
+                // The live loader may have lacked a table's lost rows too, before the loss was known.
+                let least = view.has_lost_rows.then_some(LookupMark::Inexact);
                 // Cap the mark, so that no further repair is requested.
-                input.known.mark = input.known.mark.min(Some(LookupMark::Inexact));
+                input.known.mark = input.known.mark.clamp(least, Some(LookupMark::Inexact));
                 continue;
             }
 

@@ -240,15 +240,17 @@ impl TableLoader {
         ledger
     }
 
-    /// Begins the topic's ledger with a loss, if a comparison without a ledger has found that retention had deleted
-    /// records. That comparison could not tell whether they had been loaded, so they count as lost.
+    /// Begins the topic's ledger with a loss if retention has deleted any record before the upgrade. Without a ledger,
+    /// the loader has not recorded whether it had read them.
     pub(super) fn note_loss_before_upgrade(
         &mut self,
         ports: &impl LoaderPorts,
         topic: &TopicState,
     ) -> Result<(), LoadError> {
-        let has_ledger = self.head.cursor.ledger.topic.id.is_some();
-        if has_ledger || self.head.cursor.retained_rows.is_none() {
+        let cursor = &self.head.cursor;
+        let is_first_with_ledger = cursor.first_load.is_some() && cursor.ledger.topic.id.is_none();
+        let has_seen_loss = cursor.retained_rows.is_some();
+        if !is_first_with_ledger || !(topic.has_retention || has_seen_loss) {
             return Ok(());
         }
 
@@ -257,7 +259,7 @@ impl TableLoader {
             newest_start = newest_start.max(Some(first_timestamp(ports, topic, partition, earliest)?));
         }
         // The topic may have been created again since, and then it does not tell the time of the loss.
-        let start = newest_start.unwrap_or(self.head.load_time);
+        let Some(start) = newest_start.or(has_seen_loss.then_some(self.head.load_time)) else { return Ok(()) };
         self.head.cursor.ledger.topic.newest_lost = Some(self.newest_lost(start));
         // A comparison stores the ledger even if the topic has no new record.
         self.require_comparison();

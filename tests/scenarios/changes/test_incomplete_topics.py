@@ -33,9 +33,7 @@ def test_row_stays_deleted_after_its_tombstone_has_left_a_new_partition(shop):
         topic.produce([tombstone], partition=1)
         until("the row is deleted", lambda: shop.sync(name)["last_load"]["deleted"] == 1)
         assert "partitions were added" in shop.warnings(name)
-        admin = topic.admin()
-        for deleted in admin.delete_records([TopicPartition(topic.name, 1, 1)]).values():
-            deleted.result()
+        lose_first_records(topic, 1, 1)
 
     node.kill()
     node.start().ready()
@@ -146,41 +144,82 @@ def test_table_flags_the_rows_that_lost_records_may_have_changed(shop, when):
     assert [shop.read("prices", f"item={it}") for it in ("tea", "pot")] == [(2, []), (None, [])]
 
 
-@pytest.mark.parametrize("when", ["before the cluster", "in an added partition"])
+def lose_first_records(topic, partition, count):
+    admin = topic.admin()
+    for deleted in admin.delete_records([TopicPartition(topic.name, partition, count)]).values():
+        deleted.result()
+
+
+def write_ten_rows(shop, partition):
+    shop.orders.produce(map(order, range(10)), partition=partition)
+    shop.prices.produce([price(f"item{it}", it + 1) for it in range(10)], partition=partition)
+
+
+@pytest.mark.parametrize("when", ["before the cluster", "before --accept", "in an added partition"])
 def test_upgrade_flags_the_records_that_were_lost_before_it(shop, when):
-    partition = 0
+    parts, partition = (ORDERS, PRICES, looking_up("prices", "price")), 0
     if when == "in an added partition":
-        shop.start(ORDERS, PRICES, level=4)
+        shop.start(*parts, level=4)
         for name in ("orders", "prices"):
             shop.sync(name)
         shop.node.stop()
         for topic in (shop.orders, shop.prices):
             grow(topic, 2)
         partition = 1
-    shop.orders.produce(map(order, range(10)), partition=partition)
-    shop.prices.produce([price(f"item{it}", it + 1) for it in range(10)], partition=partition)
+    write_ten_rows(shop, partition)
     for topic in (shop.orders, shop.prices):
-        admin = topic.admin()
-        for deleted in admin.delete_records([TopicPartition(topic.name, partition, 9)]).values():
-            deleted.result()
-    node = shop.node.start().ready() if partition else shop.start(ORDERS, PRICES, level=4)
+        lose_first_records(topic, partition, 9)
+    node = shop.node.start().ready() if partition else shop.start(*parts, level=4)
     for name in ("orders", "prices"):
-        shop.sync(name)
+        shop.sync(name, *["--accept"] * (when == "before --accept"))
+    shop.payments.produce([payment(now(), "item0")])
+    shop.found()
 
-    node.command("upgrade")
-    for _ in ("after the upgrade", "after a crash"):
-        for name in ("orders", "prices"):
-            assert "--complete" in str(shop.sync(name)["warnings"])
+    assert node.command("upgrade").stderr.count("--complete") == 2
+    for _ in ("at once", "after a crash"):
         assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((1, PARTIAL), (None, PARTIAL))
         node.kill()
         node.start().ready()
+    assert shop.refilled()[1] == ["inexact_input"]
 
-    shop.orders.produce(map(order, range(10)), partition=partition)
-    shop.prices.produce([price(f"item{it}", it + 1) for it in range(10)], partition=partition)
+    write_ten_rows(shop, partition)
     for name in ("orders", "prices"):
         shop.sync(name, "--accept", "--complete")
         assert "retention" not in str(shop.sync(name, "--compare")["warnings"])
     assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((10, []), (1, []))
+
+
+def test_upgrade_flags_only_trimmed_topics_and_needs_no_snapshot_if_all_was_loaded(shop):
+    write_ten_rows(shop, 0)
+    node = shop.start(ORDERS, PRICES, level=4)
+    for name in ("orders", "prices"):
+        shop.sync(name)
+    lose_first_records(shop.prices, 0, 9)
+    assert node.command("upgrade").stderr.count("--complete") == 1
+    assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((10, []), (1, PARTIAL))
+    shop.sync("prices", "--complete")
+    assert shop.read("prices", "item=item0") == (1, [])
+
+
+def test_loss_in_a_grown_topic_needs_a_snapshot_in_a_new_one(shop, kafka):
+    shop.prices.produce([price("tea", 1), price("cup", 2)])
+    node = shop.start(PRICES)
+    shop.sync("prices")
+    node.stop()
+    grow(shop.prices, 2)
+    shop.prices.produce([price("tea", None)], partition=1)
+    lose_first_records(shop.prices, 1, 1)
+    node.start().ready()
+    shop.sync("prices")
+    refused = node.command("tables", "sync", "prices", "--accept", "--complete", *WAIT, check=False)
+    assert refused.returncode == 1 and "to a new topic" in refused.stderr
+    assert shop.read("prices", "item=tea") == (1, PARTIAL)
+
+    shop.prices = Topic(kafka)
+    shop.prices.produce([price("cup", 2)])
+    shop.apply(PRICES)
+    shop.sync("prices", "--accept", "--complete")
+    assert [shop.read("prices", f"item={it}") for it in ("tea", "cup")] == [(None, []), (2, [])]
 
 
 def test_loss_cancels_a_backfill_that_would_delay_its_flags(shop, monkeypatch):

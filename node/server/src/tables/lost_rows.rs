@@ -35,7 +35,7 @@ impl NodeTables {
     /// Ends the flags of a source that has got a new snapshot.
     ///
     /// # Errors
-    /// The source has no topic, a backfill is running, or the change was not activated in time.
+    /// The source has no topic or a grown one, a backfill is running, or the change was not activated in time.
     pub async fn complete(&self, name: &str, deadline: Instant) -> Result<(), ClassifiedError> {
         self.services.plans.format_level().require(FormatLevel::LOST_ROWS, "--complete")?;
         let plan = self.services.plans.latest();
@@ -48,6 +48,12 @@ impl NodeTables {
         // Another node may know of unplaced rows, so a source with `row_key` records every snapshot.
         let no_loss = plan.sources.has_row_key(source).then_some(LostRows::up_to(Timestamp::MIN));
         let Some(lost) = self.unrecorded_loss(&plan, source).or(recorded).or(no_loss) else { return Ok(()) };
+        let has_grown = self.services.segment_logs.of(source).last().cursor.ledger.topic.has_grown;
+        if has_grown && Some(lost) != no_loss {
+            return Err(ClassifiedError::refused(
+                "partitions were added to the topic, so a row whose tombstone is lost may still have a record in it; write the snapshot to a new topic, change `topic`, and then repeat --complete",
+            ));
+        }
         if plan.requested_backfill().is_some() {
             return Err(ClassifiedError::refused("a backfill is running; repeat --complete when it has ended"));
         }

@@ -233,8 +233,9 @@ enum CliCommand {
     /// Remove a person's data: the entities of some keys, and their stored records.
     ///
     /// Exit code 0 when no read returns the keys. Their records then leave the store and the nodes in the background.
-    /// Later events start new entities. Topics, Redis and source files are not changed. Each command makes the cluster
-    /// write full snapshots and read its whole history, so collect the keys of a day.
+    /// Later events start new entities. The keys also leave the Redis of sinks, but topics and source files are not
+    /// changed. Each command makes the cluster write full snapshots and read its whole history, so collect the keys of
+    /// a day.
     Erase(erase::EraseArguments),
     /// Make API tokens, check an access file, or show your roles.
     #[command(subcommand)]

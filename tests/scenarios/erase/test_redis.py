@@ -165,7 +165,7 @@ def test_ambiguous_key_from_before_the_upgrade_is_sent_again_or_reported(servers
     node.command("upgrade")
     erase(node, "ann")
     if has_condition:
-        assert keys(redis) == before and "by hand" in verify(node, "ann")["problems"][0]
+        assert keys(redis) == before and 'begin with "ann:2:fe80::1:"' in " ".join(verify(node, "ann")["problems"])
     else:
         until("only the other is left", lambda: keys(redis) == [key for key in before if key.startswith("ann:2:")])
         node.command("erase", "verify", "user=ann")
@@ -245,6 +245,20 @@ def test_sink_that_has_changed_its_entity_loses_no_guard(servers, redis):
     until("the visit has its value", lambda: keys(redis) == ["q:r:_fg:edited", "q:r:visits"])
     erase(node, "q")
     assert keys(redis) == []
+
+
+def test_search_takes_no_value_of_another_entity_type_for_the_erased_one(servers, redis):
+    def text(edited):
+        document = json.loads(shop("plain", edited=[edited], never={"features": ["users"], "where": "event.amount > 5"}))
+        document["entities"]["address"] = {"join_keys": ["ip"]}
+        document["feature_views"]["addresses"] = document["feature_views"]["users"] | {"entity": "address"}
+        return json.dumps(document)
+
+    node = start(servers, redis, text("users"))
+    node.command("apply", servers.write("later.yaml", text("addresses")), *WAIT)
+    pay(node, "ann", ip="3")
+    until("it has sent", lambda: keys(redis))
+    assert not verify(node, "3")["found"]
 
 
 def test_redis_is_left_alone_below_level_5(servers, redis):

@@ -128,7 +128,7 @@ impl RedisSink {
     fn note_collision(&self, sink: &str) {
         let obstacle = self.collision.get_or_init(|| ObstacleReporter::new(ObstacleCause::Sink));
         obstacle.report(
-            format!("sink `{sink}`: two entities have the same key in Redis, and overwrite each other's values"),
+            format!("distinct keys in Redis for sink `{sink}`, which delivers two entities that overwrite each other"),
             "use `layout: feast` without `entity_types`, or avoid keys with `:` and integers such as 007",
         );
         obstacle.expire_after(COLLISION_LIFETIME);

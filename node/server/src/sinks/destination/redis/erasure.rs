@@ -113,10 +113,13 @@ impl NodeSinks {
             }
         }
 
-        let what = if group.to.layout == RedisLayout::Plain { "the keys that begin with" } else { "the hash" };
+        let (what, separator) = match group.to.layout {
+            RedisLayout::Plain => ("the keys that begin with", ":"),
+            RedisLayout::Feast => ("the hash", ""),
+        };
         findings.problems.extend(spared.into_iter().map(|(sink, name)| {
             format!(
-                "{}: values of sink `{sink}` may be of this entity or of another one with the same key in Redis; an erasure keeps them, because the sink could not restore the other, so check {what} \"{name}\", and delete the values and the guards `_fg:` by hand",
+                "{}: values of sink `{sink}` may be of this entity or of another one with the same key in Redis; an erasure keeps them, because the sink could not restore the other, so check {what} \"{name}{separator}\", and delete the values and the guards `_fg:` by hand",
                 group.place()
             )
         }));

@@ -198,7 +198,10 @@ impl<'p> SinkGroup<'p> {
 
         let mut retained = stored_names(|claim| claim.owner == ValueOwner::Later);
         let suspect = &stored_names(|claim| claim.may_have_written_erased()) - &retained;
-        let mut certain = stored_names(|claim| claim.has_written_erased());
+        // A sink without a guard here does not decide whose values another sink has written.
+        let mut certain =
+            &stored_names(|claim| claim.has_written_erased()) - &stored_names(|claim| claim.guard.is_some());
+        certain.extend(stored_names(|claim| claim.has_written_erased() && claim.guard.is_some()));
         if entity.join_keys.iter().any(|key| stamp_of(key).is_some()) {
             certain.extend(&self.former_names);
         }

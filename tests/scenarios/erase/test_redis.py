@@ -203,7 +203,7 @@ def test_value_that_two_sinks_have_written_for_different_entities_is_deleted_or_
 
     erase(node, "ann")
     if first == "conditional":
-        assert '"ann:2:x"' in verify(node, "ann")["problems"][0]
+        assert '"ann:2:x:"' in verify(node, "ann")["problems"][0]
         redis("DEL", *keys(redis))
     elif first == "removed":
         assert keys(redis) == []

@@ -4,6 +4,8 @@
 //! Each label is a further pass over the events, as happened, with a read at the end of its window. Until the source is
 //! complete beyond that end, the label is null, because a 0 would pass for a known outcome.
 
+mod known_times;
+
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
@@ -14,15 +16,13 @@ use featuregrid_protocol::plan::{Plan, QualifiedName, ServiceResult, Window, Win
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use self::known_times::{KnownTimes, SourceExtent, WindowKnowledge};
 use crate::completeness::history_end;
 use crate::events::EventInput;
 use crate::progress::TrainingProgress;
 use crate::results::TrainingResults;
 use crate::spine::{Spine, SpineRow};
 use crate::{StoredPast, TrainingOptions, TrainingSet, build_with_progress, output};
-
-/// A cluster counts a source as complete even if it gets no events. A longer silence than this gets a warning.
-const SILENCE_MAX: Span = Span::seconds(86_400);
 
 #[derive(Debug)]
 pub struct TrainingLabel {
@@ -73,17 +73,22 @@ impl TrainingLabel {
         Ok(Self { name: name.to_owned(), plan, result, source: view.source, window: span })
     }
 
-    /// The end of the window of a row. In the source of the row's own event, the window begins after that event.
-    fn window_end(&self, spine: &Spine, row: &SpineRow) -> Timestamp {
-        let root = |source| self.plan.sources.root_source(source);
-        let begin = match row.knowledge {
-            VisibilityCutoff::Event(event) if spine.event_source().map(root) == Some(root(self.source)) => {
-                event.time + Span::TICK
-            }
-            VisibilityCutoff::Event(event) => event.time,
-            VisibilityCutoff::At(_) | VisibilityCutoff::Token(_) => row.as_of,
+    /// Where the window of each row begins. In the source of the row's own event, that is just after this event.
+    fn window_starts(&self, spine: &Spine) -> Vec<Timestamp> {
+        let is_own = |source| self.plan.sources.root_source(source) == self.plan.sources.root_source(self.source);
+        let has_own_events = match spine.event_source() {
+            Some(source) => is_own(source),
+            // A decision log does not name the source of a push, but its service reads that source.
+            None => spine.reads(&self.plan).into_values().any(|view| is_own(self.plan.views[view].source)),
         };
-        begin + self.window
+        let is_logged_push = spine.logged_pushes();
+        let after_own_event = if has_own_events { Span::TICK } else { Span(0) };
+        let starts = spine.rows.iter().enumerate().map(|(number, row)| match row.knowledge {
+            VisibilityCutoff::Event(event) => event.time + after_own_event,
+            _ if is_logged_push(number) => row.as_of + after_own_event,
+            _ => row.as_of,
+        });
+        starts.collect()
     }
 }
 
@@ -120,59 +125,73 @@ impl LabelJob<'_> {
     }
 
     fn add(&self, label: &TrainingLabel, set: &mut TrainingSet) -> anyhow::Result<()> {
+        let name = &label.name;
         let source = &label.plan.sources[label.source];
         // The end comes first, so that the pass reads all that it promises.
         let history_end = history_end(&label.plan, self.events, label.source)?;
         let plan = Arc::new(StoredPast::read(&label.plan, self.events)?.apply(&label.plan, self.events)?);
 
-        let ends = Vec::from_iter(set.spine.rows.iter().map(|row| label.window_end(&set.spine, row)));
-        // The mode ignores cutoffs. A token avoids the warning about rows after the last event, which are normal here.
-        let row = |end: &Timestamp| SpineRow {
-            as_of: *end,
-            knowledge: VisibilityCutoff::Token(OffsetVector::default()),
-            served: Box::default(),
-        };
-        let spine = set.spine.for_result(&plan, label.result, ends.iter().map(row).collect())?;
-        let options = TrainingOptions {
-            known: TrainingMode::AsHappened,
-            memory: self.options.memory.saturating_sub(set.spine.bytes() + set.answers.held_bytes()),
-            ..self.options.clone().for_spine(&set.spine)
-        };
-        let TrainingSet { answers, report, .. } =
-            build_with_progress(&plan, &[], spine, self.events, options, self.progress)?;
-
-        let newest = report
-            .newest_events
-            .get(&plan.sources.root_source(label.source))
-            .max(report.newest_events.get(&label.source))
-            .copied();
-        let complete_until = match (self.until, history_end, newest) {
-            (_, None, None) => bail!("there are no events of `{}`; add them with --events", source.name),
-            (None, None, Some(newest)) => newest,
-            (until, history_end, _) => until.into_iter().chain(history_end).min().unwrap_or(Timestamp::MIN),
-        };
-        let is_known = |end: Timestamp| end + source.allowed_lateness <= complete_until;
-        let unknown = set.answers.add_label(&label.name, answers, |row| is_known(ends[row]));
-        set.report.unknown_labels.push((label.name.clone(), unknown));
-
-        let mut warnings = report.warnings;
-        let is_after_events =
-            |end: &&Timestamp| is_known(**end) && newest.is_none_or(|newest| **end > newest + SILENCE_MAX);
-        let doubtful = ends.iter().filter(is_after_events).count();
-        if doubtful > 0 && self.until.is_none() {
-            warnings.push(format!(
-                "in {doubtful} rows, the window of the label `{}` ends more than a day after the newest event of `{}`; if later events are missing, state their end with --labels-until",
-                label.name, source.name
-            ));
+        let starts = label.window_starts(&set.spine);
+        let mut warnings = Vec::new();
+        // The rows of another spine may be events too, which would then predict themselves.
+        if set.spine.event_source().is_none() {
+            let probe = self.evaluate(label, &plan, set, &starts, Span::TICK)?;
+            let ties: usize = probe.report.summary.views.iter().map(|view| view.just_after_event).sum();
+            if ties > 0 {
+                warnings.push(format!(
+                    "in {ties} rows, the label `{name}` includes an event of `{}` with the time of the row; if that is the row's own event, use --spine-from, or add a microsecond to the time",
+                    source.name
+                ));
+            }
         }
-        if unknown > 0 && unknown == ends.len() {
+
+        let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
+        let extent = SourceExtent::of(&plan, label.source, &report.partitions, history_end);
+        let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
+        let known = KnownTimes::new(extent, self.until).with_context(no_events)?;
+        let knowledge = |start: &Timestamp| known.of(&(*start..*start + label.window + source.allowed_lateness));
+        let unknown = set.answers.add_label(name, answers, |row| knowledge(&starts[row]) == WindowKnowledge::Known);
+        set.report.unknown_labels.push((name.clone(), unknown));
+
+        warnings.extend(report.warnings);
+        let doubtful = starts.iter().filter(|start| knowledge(start) == WindowKnowledge::Doubtful).count();
+        if doubtful > 0 {
             warnings.push(format!(
-                "the label `{}` is null in all rows, because `{}` is not complete for {} after any of them; use older rows, a shorter window, or --labels-until",
-                label.name, source.name, label.window
+                "the label `{name}` is null in {doubtful} rows whose window reaches a silence of `{}` of more than a day, after its import or its newest event; if no event is missing there, confirm that with --labels-until",
+                source.name
+            ));
+        } else if unknown > 0 && unknown == starts.len() {
+            warnings.push(format!(
+                "the label `{name}` is null in all rows, because `{}` is not complete for {} after any of them; use older rows, a shorter window, or --labels-until",
+                source.name, label.window
             ));
         }
         warnings.retain(|warning| !set.report.warnings.contains(warning));
         set.report.warnings.extend(warnings);
         Ok(())
+    }
+
+    /// Reads the feature of the label for each row of `set`, this long after the start of its window.
+    fn evaluate(
+        &self,
+        label: &TrainingLabel,
+        plan: &Arc<Plan>,
+        set: &TrainingSet,
+        starts: &[Timestamp],
+        after: Span,
+    ) -> anyhow::Result<TrainingSet> {
+        // The mode ignores cutoffs. A token avoids the warning about rows after the last event, which are normal here.
+        let row = |start: &Timestamp| SpineRow {
+            as_of: *start + after,
+            knowledge: VisibilityCutoff::Token(OffsetVector::default()),
+            served: Box::default(),
+        };
+        let spine = set.spine.for_result(plan, label.result, starts.iter().map(row).collect())?;
+        let options = TrainingOptions {
+            known: TrainingMode::AsHappened,
+            memory: self.options.memory.saturating_sub(set.spine.bytes() + set.answers.held_bytes()),
+            ..self.options.clone().for_spine(&set.spine)
+        };
+        build_with_progress(plan, &[], spine, self.events, options, self.progress)
     }
 }

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
-use featuregrid_actors::training::{ReplayCounts, TrainingMode};
+use featuregrid_actors::training::{PartitionSpan, ReplayCounts, TrainingMode};
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
-use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::events::{EventFindings, EventInput, EventTotals};
@@ -33,8 +32,8 @@ pub struct TrainingReport {
     pub summary: TrainingSummary,
     /// Each label, with the number of rows in which it is not known yet.
     pub unknown_labels: Vec<(String, usize)>,
-    /// The newest event time of each source that has events.
-    pub(crate) newest_events: BTreeMap<SourceId, Timestamp>,
+    /// The records that were read of each partition.
+    pub(crate) partitions: BTreeMap<PartitionId, PartitionSpan>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -90,12 +89,6 @@ impl TrainingTotals {
             lines.extend(missing_value_causes);
         }
 
-        let mut newest_events = BTreeMap::new();
-        for (partition, span) in facts.partitions.iter().filter(|(_, span)| span.end.max > Timestamp::MIN) {
-            let newest = newest_events.entry(partition.source()).or_insert(span.end.max);
-            *newest = span.end.max.max(*newest);
-        }
-
         Ok(TrainingReport {
             counters,
             applied: self.replay.applied,
@@ -105,7 +98,7 @@ impl TrainingTotals {
             warnings: lines,
             summary,
             unknown_labels: Vec::new(),
-            newest_events,
+            partitions: facts.partitions,
         })
     }
 }

@@ -33,6 +33,7 @@ pub use cells::{SpineCells, SpineColumn, parse_time};
 pub use events::OwnEvent;
 use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_base::terminal::escaped_line;
+use featuregrid_files::input::cell::TableCell;
 use featuregrid_files::input::{TableNotation, names};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -57,6 +58,8 @@ pub const KNOWN_AT: &str = "known_at";
 
 /// The version of the definitions that served a row.
 const CONTROL_INDEX: &str = "control_index";
+/// The column of a decision log that tells reads from pushes.
+const CALL: &str = "call";
 /// The evaluation time in the output of `get -o json`. This column is used if there is no `as_of`.
 const EFFECTIVE_INSTANT: &str = "effective_instant";
 /// The members of `get -o json` that collide with the output of a training set, and get the prefix `served_`.
@@ -227,6 +230,15 @@ impl Spine {
             rows,
             ..Self::without_rows(self.path.clone(), self.origin.locations(), columns)
         })
+    }
+
+    /// Tells whether a row is that of a push in a decision log.
+    pub(crate) fn logged_pushes(&self) -> impl Fn(usize) -> bool {
+        let calls = self.column(CALL).map(|column| &self.columns[column].cells);
+        move |row| {
+            let is_push = |cells: &SpineCells| matches!(cells.cell(row), TableCell::Text(call) if call == "push");
+            !self.rows[row].served.is_empty() && calls.is_some_and(is_push)
+        }
     }
 
     /// The column of each join key of a view.

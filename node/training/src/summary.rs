@@ -55,6 +55,8 @@ pub struct ViewSummary {
     pub event_times: Option<TimeRange>,
     /// The rows that may know no event, because they precede the first `applied_at`.
     pub before_first_applied: usize,
+    /// The rows that were evaluated one microsecond after an event of their entity.
+    pub just_after_event: usize,
 }
 
 /// Collects the summary over all rounds and all parts of the spine.
@@ -84,6 +86,7 @@ struct ReadCounts {
     before_topic: usize,
     /// The rows that lie more than [`QUIET_MAX`] after the last event of the source.
     after_events: usize,
+    just_after_event: usize,
     sample_key: Option<Vec<String>>,
 }
 
@@ -108,6 +111,7 @@ impl SummaryBuilder {
         let counts = self.reads.entry(read).or_default();
         counts.rows += 1;
         counts.not_found += usize::from(is_missing);
+        counts.just_after_event += usize::from(context.newest_event == Some(context.evaluation_time - Span::TICK));
     }
 
     /// Adds the reads of one round, for the spine or a part of it.
@@ -181,6 +185,7 @@ impl SummaryBuilder {
             counts.before_first_applied += added.before_first_applied;
             counts.before_topic += added.before_topic;
             counts.after_events += added.after_events;
+            counts.just_after_event += added.just_after_event;
             counts.sample_key = counts.sample_key.take().or(added.sample_key);
         }
     }
@@ -209,6 +214,7 @@ impl SummaryBuilder {
                 null_keys: rows - counts.rows - counts.not_requested,
                 event_times: events.times.filter(|_| view.table.is_none()),
                 before_first_applied: counts.before_first_applied,
+                just_after_event: counts.just_after_event,
             };
 
             // Explain a view that has no value in any row.

@@ -2,13 +2,14 @@
 
 import random
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal
+from pathlib import Path
+from typing import Any, Literal, cast
 
 import duckdb
 import pandas as pd
 import polars as pl
 import pytest
-from harness import PATIENCE
+from harness import PATIENCE, wait_until
 
 import featuregrid as fg
 
@@ -120,6 +121,45 @@ def test_label_works_with_any_spine_and_is_null_until_its_window_is_complete() -
     assert fraud(labels_until=START + timedelta(hours=4)) == [{"fraud": 0}, {"fraud": 0}, {"fraud": 1}]
 
 
+def test_label_warns_if_a_spine_may_be_its_events() -> None:
+    paid = payments(50).drop_duplicates("ts")
+    options: dict[str, Any] = {"features": ["sales"], "labels": {"next": "spend:recent"}}
+    with pytest.warns(fg.DataWarning, match=f"in {len(paid)} rows, the label `next` includes an event.*`spine_from`"):
+        fg.evaluate(DEFINITIONS, paid, paid.assign(as_of=paid.ts), **options)
+    later = fg.evaluate(DEFINITIONS, paid, paid.assign(as_of=paid.ts + timedelta(microseconds=1)), **options)
+    assert values(later, ["next"]) == values(fg.evaluate(DEFINITIONS, paid, spine_from="payments", **options), ["next"])
+
+
+def test_logged_push_has_the_label_of_its_event() -> None:
+    sink = "sinks: { decisions: { trigger: decision, service: fraud, parquet: { every: 1s } } }"
+    paid = payments(40, start=datetime.now(timezone.utc) - timedelta(hours=5)).drop_duplicates("ts")
+    options: dict[str, Any] = {"service": "fraud", "labels": {"next": "spend:recent"}, "wait": PATIENCE}
+    with fg.LocalNode(DEFINITIONS + sink, timeout=PATIENCE) as grid:
+        for event in paid.to_dict("records"):
+            grid.push("payments", cast("dict[str, Any]", event), service="fraud", decision_id=event["id"])
+        folder = Path(grid.store.removeprefix("file://"), "sinks", "decisions")
+        wait_until(lambda: folder.exists() and len(pd.read_parquet(folder)) == len(paid))
+        logged = fg.training_set(grid, grid.store, pd.read_parquet(folder).sort_values("as_of"), **options)
+        expected = fg.training_set(grid, grid.store, spine_from="payments", **options)
+    assert logged["next"].tolist() == expected["next"].tolist() and expected["next"].min() == 0
+
+
+@pytest.mark.parametrize("has_later_event", [False, True])
+def test_label_is_null_in_a_long_silence_after_an_import(has_later_event: bool) -> None:
+    paid = payments(100)
+    options: dict[str, Any] = {"spine_from": "payments", "features": ["sales"], "labels": {"next": "spend:recent"}}
+    expected = values(fg.training_set(DEFINITIONS, paid, **options), ["next"])
+    options |= {"until": START + timedelta(days=1), "wait": PATIENCE}
+    with fg.LocalNode(DEFINITIONS, timeout=PATIENCE) as grid:
+        grid.import_events("payments", paid)
+        if has_later_event:
+            grid.push("payments", {"id": "now", "card": 1, "shop": "a", "amount": 1, "ts": datetime.now(timezone.utc)})
+        with pytest.warns(fg.DataWarning, match="reaches a silence.*`labels_until`"):
+            assert values(fg.training_set(grid, grid.store, **options), ["next"]) == expected
+        confirmed = fg.training_set(grid, grid.store, labels_until=START + timedelta(days=1), **options)
+    assert {"next": None} in expected and confirmed["next"].notna().all()
+
+
 def test_frame_becomes_a_labelled_training_set_in_one_call() -> None:
     given = {name: pl.from_pandas(frame) for name, frame in events(2000).items()}
     table = fg.training_set(DEFINITIONS, given, spine_from="payments", service="fraud", labels=FRAUD)
@@ -154,6 +194,8 @@ def test_selected_rows_keep_their_values_and_copies_have_no_row() -> None:
         ({"where": "amount"}, "write a condition"),
         ({"where": "amout > 1"}, "amount"),
         ({"start": START, "until": START}, "is not before"),
+        ({"own_event": True}, 'use "exclude" or "include"'),
+        ({"labels": ["disputes:count_2h"]}, "must be a dict"),
         ({"labels": {"fraud": "disputes"}}, "VIEW:FEATURE"),
         ({"labels": {"amount": "disputes:count_2h"}}, "choose a new"),
         ({"labels": {"fraud": "spend:excess"}}, "must be an aggregate"),

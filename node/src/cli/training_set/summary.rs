@@ -12,7 +12,7 @@ pub(super) fn show(summary: &TrainingSummary) {
     let Some((first, last)) = summary.spine_times else { return };
     say!("the spine has times from {first} to {last}");
 
-    for ViewSummary { name, missing, not_found, null_keys, event_times, before_first_applied } in &summary.views {
+    for ViewSummary { name, missing, not_found, null_keys, event_times, before_first_applied, .. } in &summary.views {
         let state = if *missing == MissingPolicy::Empty { "have no events" } else { "are NOT_FOUND" };
         let mut parts =
             vec![format!("{not_found} rows ({:.1}%) {state}", 100.0 * *not_found as f64 / summary.rows as f64)];

@@ -183,6 +183,10 @@ def training_set(
 
     if (spine is None) == (spine_from is None):
         raise InvalidRequest("pass either `spine`, or `spine_from` with the source whose events are the rows")
+    if own_event not in (None, "exclude", "include"):
+        raise InvalidRequest(f'`own_event` is {own_event!r}; use "exclude" or "include"')
+    if not isinstance(labels or {}, Mapping):
+        raise InvalidRequest('`labels` must be a dict such as {"NAME": "VIEW:FEATURE"}')
     if spine_from is not None and until is None and wait and isinstance(events, str) and "://" in events:
         # The program would wait for its own start, which is after the history has been written on request.
         until = datetime.now(timezone.utc)

@@ -117,6 +117,10 @@ class FrameSpine:
         for key in sorted({key for view, _ in options.labels.values() for key in view.keys} - {*self.selection.keys}):
             if key not in self.converted.column_names:
                 self.converted = self.converted.append_column(key, key_array(table, key))
+        # In a decision log, `call` tells whether a row is an event, which its label must not count.
+        is_log = "tokens" in table.names and "call" in table.names
+        if options.labels and is_log and "call" not in self.converted.column_names:
+            self.converted = self.converted.append_column("call", key_array(table, "call"))
         times = _time_columns(table, self.selection, options.as_of_column) if table.zone else []
         self.has_used_zone = any(may_have_local_times(table, name) for name in times)
         if "tokens" in table.names:

@@ -247,15 +247,16 @@ def test_sink_that_has_changed_its_entity_loses_no_guard(servers, redis):
     assert keys(redis) == []
 
 
-def test_search_takes_no_value_of_another_entity_type_for_the_erased_one(servers, redis):
-    def text(edited):
-        document = json.loads(shop("plain", edited=[edited], never={"features": ["users"], "where": "event.amount > 5"}))
+@pytest.mark.parametrize("later", ["users", "users:m"])
+def test_search_takes_no_value_of_another_entity_type_for_the_erased_one(servers, redis, later):
+    def text(edited, never):
+        document = json.loads(shop("plain", edited=[edited], never={"features": [never], "where": "event.amount > 5"}))
         document["entities"]["address"] = {"join_keys": ["ip"]}
         document["feature_views"]["addresses"] = document["feature_views"]["users"] | {"entity": "address"}
         return json.dumps(document)
 
-    node = start(servers, redis, text("users"))
-    node.command("apply", servers.write("later.yaml", text("addresses")), *WAIT)
+    node = start(servers, redis, text("users", "users"))
+    node.command("apply", servers.write("later.yaml", text("addresses", later)), *WAIT)
     pay(node, "ann", ip="3")
     until("it has sent", lambda: keys(redis))
     assert not verify(node, "3")["found"]

@@ -198,13 +198,13 @@ impl<'p> SinkGroup<'p> {
 
         let mut retained = stored_names(|claim| claim.owner == ValueOwner::Later);
         let suspect = &stored_names(|claim| claim.may_have_written_erased()) - &retained;
-        // A sink without a guard here does not decide whose values another sink has written.
-        let mut certain =
-            &stored_names(|claim| claim.has_written_erased()) - &stored_names(|claim| claim.guard.is_some());
-        certain.extend(stored_names(|claim| claim.has_written_erased() && claim.guard.is_some()));
+        let mut certain = stored_names(|claim| claim.has_written_erased());
         if entity.join_keys.iter().any(|key| stamp_of(key).is_some()) {
             certain.extend(&self.former_names);
         }
+        // If a sink has a guard here, that guard decides whose values it has written.
+        let mut certain = &certain - &stored_names(|claim| claim.guard.is_some());
+        certain.extend(stored_names(|claim| claim.has_written_erased() && claim.guard.is_some()));
 
         let mut erased = ErasedValues { names: self.former_names.iter().collect(), ..ErasedValues::default() };
         for claim in &claims {

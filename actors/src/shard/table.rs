@@ -140,7 +140,8 @@ impl ShardReader<'_> {
         let row = in_force.filter(|version| version.holds_at(table, time));
         // Unpacking cannot fail, because pages are checked when they are decoded.
         let values = row.and_then(|row| unpack_values(&table.row, row.words).ok()).unwrap_or_default();
-        let version_time = in_force.map(|version| version.time);
+        // A deletion proves nothing, because a comparison may have made it for a row whose records are lost.
+        let version_time = row.map(|row| row.time);
         let may_be_outdated = source.past.lost_rows.is_some_and(|lost| lost.affects_row(source, version_time, time));
         for result in results {
             let reading = field_reading(values.get(*result), absent);

@@ -9,7 +9,7 @@ use anyhow::bail;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{remark, say};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::plan::{LostRows, SourcePlan};
+use featuregrid_protocol::plan::LostRows;
 use featuregrid_protocol::wire::v1::{SyncTableRequest, UpgradeRequest, UpgradeResponse};
 use featuregrid_server::client;
 use serde_json::json;
@@ -72,9 +72,17 @@ async fn await_lost_rows(address: &str, wait: Duration) {
         );
     };
 
-    let mut warnings = Vec::new();
     let sources = before.plan.sources.iter().filter(|source| !source.past.is_pending && source.has_row_topic());
-    for SourcePlan { name, .. } in sources {
+    let names = Vec::from_iter(sources.map(|source| source.name.clone()));
+    if names.is_empty() {
+        return;
+    }
+
+    let mut warnings = vec![format!(
+        "earlier releases have not recorded when they missed changes of `{}`, as in an outage or before a change of `topic`, so lookups and training rows of such times can be wrong without a flag; refill the sources that look them up, and leave such times out of training sets",
+        names.join("`, `")
+    )];
+    for name in &names {
         let mut request = tonic::Request::new(SyncTableRequest { table: name.clone(), ..Default::default() });
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         if client.sync_table(request).await.is_err() {
@@ -87,7 +95,7 @@ async fn await_lost_rows(address: &str, wait: Duration) {
     let plan = served(address).await.map_or(before.plan, |after| after.plan);
     for source in plan.sources.iter().filter(|source| source.past.lost_rows.is_some()) {
         warnings.push(format!(
-            "{}; if you know that every record was loaded in time, run that command without a snapshot and without --accept; refill the sources that look it up",
+            "{}; if you know that every record was loaded in time, run that command without a snapshot and without --accept",
             LostRows::warning(source)
         ));
     }

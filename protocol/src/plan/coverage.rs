@@ -57,7 +57,7 @@ impl LostRows {
     }
 
     /// Whether a lost record may decide what a read of `table` at `time` should find. `version` is the time of the
-    /// row or deletion that it has found.
+    /// row that it has found, if any.
     #[must_use]
     pub fn affects_row(self, table: &SourcePlan, version: Option<Timestamp>, time: Timestamp) -> bool {
         let delay = table.table().and_then(|table| table.dated).map_or(Span(0), |dated| dated.delay);

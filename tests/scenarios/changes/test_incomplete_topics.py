@@ -1,5 +1,7 @@
 """Rows whose topic grows, is created again, loses records, or cannot be copied to the store."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
@@ -195,10 +197,36 @@ def test_upgrade_flags_only_trimmed_topics_and_needs_no_snapshot_if_all_was_load
     for name in ("orders", "prices"):
         shop.sync(name)
     lose_first_records(shop.prices, 0, 9)
-    assert node.command("upgrade").stderr.count("--complete") == 1
+    said = node.command("upgrade").stderr
+    assert said.count("--complete") == 1 and "have not recorded when they missed changes" in said
     assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((10, []), (1, PARTIAL))
     shop.sync("prices", "--complete")
     assert shop.read("prices", "item=item0") == (1, [])
+
+
+def test_row_that_a_comparison_deletes_after_a_loss_keeps_its_flag(shop):
+    shop.prices.produce([price("tea", 1)])
+    node = shop.start(PRICES)
+    shop.sync("prices")
+    node.stop()
+    shop.prices.produce([price("tea", 2), price("cup", 3)])
+    lose_first_records(shop.prices, 0, 2)
+    node.start().ready()
+    shop.sync("prices", "--accept")
+    assert shop.read("prices", "item=tea") == (None, PARTIAL)
+
+
+def test_snapshots_can_be_confirmed_at_the_same_time(shop):
+    write_ten_rows(shop, 0)
+    for topic in (shop.orders, shop.prices):
+        lose_first_records(topic, 0, 9)
+    shop.start(ORDERS, PRICES)
+    write_ten_rows(shop, 0)
+    for name in ("orders", "prices"):
+        shop.sync(name)
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda name: shop.sync(name, "--complete"), ["orders", "prices"] * 2))
+    assert (shop.read("ordered"), shop.read("prices", "item=pot")) == ((10, []), (None, []))
 
 
 def test_loss_in_a_grown_topic_needs_a_snapshot_in_a_new_one(shop, kafka):

@@ -12,6 +12,7 @@ use featuregrid_protocol::plan::{LostRows, Plan};
 use featuregrid_protocol::time::Timestamp;
 
 use super::NodeTables;
+use crate::cluster::ownership::ApplyError;
 use crate::services::DEFAULT_ACTIVATION;
 
 impl NodeTables {
@@ -38,7 +39,20 @@ impl NodeTables {
     /// The source has no topic or a grown one, a backfill is running, or the change was not activated in time.
     pub async fn complete(&self, name: &str, deadline: Instant) -> Result<(), ClassifiedError> {
         self.services.plans.format_level().require(FormatLevel::LOST_ROWS, "--complete")?;
-        let plan = self.services.plans.latest();
+        loop {
+            let plan = self.services.plans.latest();
+            let Some(entry) = self.confirmation(&plan, name)? else { return Ok(()) };
+            let activated = self.services.activate(&entry, plan.revision(), deadline.into()).await;
+            let left = deadline.saturating_duration_since(Instant::now());
+            match activated {
+                Err(ApplyError::Superseded) if !left.is_zero() => self.services.catch_up_with_changes(left).await?,
+                activated => return activated.map(drop).map_err(ClassifiedError::unavailable),
+            }
+        }
+    }
+
+    /// The entry that confirms a snapshot, or `None` if no flag waits for one.
+    fn confirmation(&self, plan: &Plan, name: &str) -> Result<Option<ControlChange>, ClassifiedError> {
         let Some(source) = plan.sources.id_of(name).filter(|source| plan.sources[*source].has_row_topic()) else {
             return Err(ClassifiedError::refused(format!(
                 "--complete needs a topic, and `{name}` is loaded from files"
@@ -47,7 +61,7 @@ impl NodeTables {
         let recorded = plan.sources[source].past.lost_rows.filter(|lost| lost.restored.is_none());
         // Another node may know of unplaced rows, so a source with `row_key` records every snapshot.
         let no_loss = plan.sources.has_row_key(source).then_some(LostRows::up_to(Timestamp::MIN));
-        let Some(lost) = self.unrecorded_loss(&plan, source).or(recorded).or(no_loss) else { return Ok(()) };
+        let Some(lost) = self.unrecorded_loss(plan, source).or(recorded).or(no_loss) else { return Ok(None) };
         let has_grown = self.services.segment_logs.of(source).last().cursor.ledger.topic.has_grown;
         if has_grown && Some(lost) != no_loss {
             return Err(ClassifiedError::refused(
@@ -58,9 +72,7 @@ impl NodeTables {
             return Err(ClassifiedError::refused("a backfill is running; repeat --complete when it has ended"));
         }
 
-        let entry = self.entry(&plan, source, LostRows { restored: Some(clock::wall()), ..lost });
-        let activated = self.services.activate(&entry, plan.revision(), deadline.into()).await;
-        activated.map(drop).map_err(ClassifiedError::unavailable)
+        Ok(Some(self.entry(plan, source, LostRows { restored: Some(clock::wall()), ..lost })))
     }
 
     pub(super) fn unrecorded_loss(&self, plan: &Plan, source: SourceId) -> Option<LostRows> {

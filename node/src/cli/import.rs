@@ -289,6 +289,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         from,
         until,
         ends_with_files: arguments.ends_with_files(),
+        is_until_stated: arguments.until.is_some(),
         skip_invalid: arguments.skip_invalid,
         memory: memory_budget(arguments.memory),
         registry: arguments.format.registry(&plan)?,

@@ -120,3 +120,8 @@ def test_push_many_to_a_table_names_the_cause() -> None:
         pytest.raises(fg.InvalidRequest, match="`shops` is a table"),
     ):
         grid.push_many("shops", ROWS)
+
+
+def test_import_warns_if_its_files_end_long_before_until() -> None:
+    with fg.LocalNode(PAYMENTS, timeout=PATIENCE) as grid, pytest.warns(fg.DataWarning, match="no event between"):
+        grid.import_events("payments", payments(range(50)), until=START + timedelta(days=9), complete=True)

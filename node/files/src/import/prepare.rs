@@ -71,8 +71,8 @@ impl PreparedImport {
 
         // An import for an *interval* has a start. Any other import covers all times before `until`.
         let is_interval = options.from > Timestamp::MIN;
-        // A *hole* is a suspiciously long time without events, and causes a warning. The bounds of an interval are
-        // added like events, so that a hole at either end is found too.
+        // A *hole* is a suspiciously long time without events, and causes a warning. The stated bounds are added
+        // like events, so that a hole at either end is found too.
         let mut holes = HoleFinder::new(is_interval.then(|| options.until - options.from));
         if is_interval {
             holes.add(options.from);
@@ -94,8 +94,10 @@ impl PreparedImport {
         };
         checker.sorter.finish(pack).context(NO_SPACE)?;
 
-        if is_interval {
+        if is_interval || options.is_until_stated {
             holes.add(options.until);
+        }
+        if is_interval {
             import.warnings.extend(left_out(&import.counts, options));
         }
         import.warnings.extend(holes.warning());

@@ -40,6 +40,8 @@ pub struct ImportOptions {
     pub until: Timestamp,
     /// Whether `until` is only a limit, and the import ends just after its newest event.
     pub ends_with_files: bool,
+    /// Whether the user has chosen `until`, and so expects the files to reach it.
+    pub is_until_stated: bool,
     pub skip_invalid: bool,
     /// The approximate limit in bytes for the sort.
     pub memory: usize,

@@ -46,6 +46,7 @@ fn interval(from: Timestamp, until: Timestamp) -> ImportOptions {
         from,
         until,
         ends_with_files: false,
+        is_until_stated: false,
         skip_invalid: false,
         memory: 1 << 20,
         registry: None,

@@ -50,6 +50,8 @@ pub struct PartitionSpan {
     /// The visibility time of the first record that specifies one.
     pub first_applied_at: Option<Timestamp>,
     pub last_applied_at: Timestamp,
+    /// The event time of the first record that was accepted.
+    pub first_event: Option<Timestamp>,
     /// For a table, when its first load became visible.
     pub loaded_at: Option<Timestamp>,
 }
@@ -82,6 +84,7 @@ impl HistoryFacts {
             if has_records {
                 span.first = span.first.or(later_span.first);
                 span.first_applied_at = span.first_applied_at.or(later_span.first_applied_at);
+                span.first_event = span.first_event.or(later_span.first_event);
                 span.loaded_at = span.loaded_at.or(later_span.loaded_at);
                 span.end = later_span.end;
                 span.last_applied_at = later_span.last_applied_at;

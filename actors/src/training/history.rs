@@ -224,6 +224,7 @@ impl HistoryPartition {
         let applied_at_or_min = applied_at.unwrap_or(Timestamp::MIN);
         span.first.get_or_insert((offset, applied_at_or_min));
         span.last_applied_at = applied_at_or_min;
+        span.first_event = span.first_event.or((max > span.start.max).then_some(max));
         self.first_read_offset.get_or_insert(offset);
         let is_first_load_complete = offset >= self.loaded_from;
         if is_first_load_complete {
@@ -420,6 +421,7 @@ impl TrainingHistory {
                 first: None,
                 first_applied_at: None,
                 last_applied_at: Timestamp::MIN,
+                first_event: None,
                 loaded_at: None,
             },
             first_read_offset: first_offset,

@@ -372,7 +372,7 @@ fn print(
         );
         say!("events of the requested keys: {applied} rows, {duplicate} duplicates");
         summary::show(summary);
-        for (label, rows) in unknown_labels {
+        for (label, rows) in unknown_labels.iter().filter(|(_, rows)| *rows > 0) {
             say!("label {label}: {rows} rows are null, because their window is not complete");
         }
         if *spilled_bytes > 0 {

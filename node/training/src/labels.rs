@@ -139,7 +139,7 @@ impl LabelJob<'_> {
             let ties: usize = probe.report.summary.views.iter().map(|view| view.just_after_event).sum();
             if ties > 0 {
                 warnings.push(format!(
-                    "in {ties} rows, the label `{name}` includes an event of `{}` with the time of the row; if that is the row's own event, use --spine-from, or add a microsecond to the time",
+                    "in {ties} rows, the label `{name}` includes an event of `{}` with the time of the row; if that is the row's own event, make the rows with --spine-from",
                     source.name
                 ));
             }
@@ -157,7 +157,7 @@ impl LabelJob<'_> {
         let doubtful = starts.iter().filter(|start| knowledge(start) == WindowKnowledge::Doubtful).count();
         if doubtful > 0 {
             warnings.push(format!(
-                "the label `{name}` is null in {doubtful} rows whose window reaches a silence of `{}` of more than a day, after its import or its newest event; if no event is missing there, confirm that with --labels-until",
+                "the label `{name}` is null in {doubtful} rows whose window reaches a long silence of `{}`, before or after its import or after its newest event; if no event is missing there, confirm that with --labels-until",
                 source.name
             ));
         } else if unknown > 0 && unknown == starts.len() {

@@ -126,8 +126,7 @@ def test_label_warns_if_a_spine_may_be_its_events() -> None:
     options: dict[str, Any] = {"features": ["sales"], "labels": {"next": "spend:recent"}}
     with pytest.warns(fg.DataWarning, match=f"in {len(paid)} rows, the label `next` includes an event.*`spine_from`"):
         fg.evaluate(DEFINITIONS, paid, paid.assign(as_of=paid.ts), **options)
-    later = fg.evaluate(DEFINITIONS, paid, paid.assign(as_of=paid.ts + timedelta(microseconds=1)), **options)
-    assert values(later, ["next"]) == values(fg.evaluate(DEFINITIONS, paid, spine_from="payments", **options), ["next"])
+    assert fg.evaluate(DEFINITIONS, paid, spine_from="payments", **options)["next"].min() == 0
 
 
 def test_logged_push_has_the_label_of_its_event() -> None:
@@ -146,17 +145,18 @@ def test_logged_push_has_the_label_of_its_event() -> None:
 
 @pytest.mark.parametrize("has_later_event", [False, True])
 def test_label_is_null_in_a_long_silence_after_an_import(has_later_event: bool) -> None:
-    paid = payments(100)
+    start = datetime.now(timezone.utc) - timedelta(hours=6)
+    paid = payments(100, start=start)
     options: dict[str, Any] = {"spine_from": "payments", "features": ["sales"], "labels": {"next": "spend:recent"}}
     expected = values(fg.training_set(DEFINITIONS, paid, **options), ["next"])
-    options |= {"until": START + timedelta(days=1), "wait": PATIENCE}
+    options |= {"until": start + timedelta(hours=3), "wait": PATIENCE}
     with fg.LocalNode(DEFINITIONS, timeout=PATIENCE) as grid:
-        grid.import_events("payments", paid)
+        grid.import_events("payments", paid, complete=True)
         if has_later_event:
             grid.push("payments", {"id": "now", "card": 1, "shop": "a", "amount": 1, "ts": datetime.now(timezone.utc)})
-        with pytest.warns(fg.DataWarning, match="reaches a silence.*`labels_until`"):
+        with pytest.warns(fg.DataWarning, match="reaches a long silence.*`labels_until`"):
             assert values(fg.training_set(grid, grid.store, **options), ["next"]) == expected
-        confirmed = fg.training_set(grid, grid.store, labels_until=START + timedelta(days=1), **options)
+        confirmed = fg.training_set(grid, grid.store, labels_until=start + timedelta(hours=3), **options)
     assert {"next": None} in expected and confirmed["next"].notna().all()
 
 

@@ -11,6 +11,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 /// A cluster counts a source as complete even if it gets no events. A longer silence than this is in doubt.
 const SILENCE_MAX: Span = Span::seconds(86_400);
+/// After an import, so is a silence of this many mean gaps between its events, if that is at least [`SILENCE_MIN`].
+const SILENT_GAPS_MAX: i64 = 20;
+const SILENCE_MIN: Span = Span::seconds(3600);
 
 /// What the input shows about the events of a source.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,8 +21,15 @@ pub(super) struct SourceExtent {
     pub(super) newest_event: Option<Timestamp>,
     /// Until when the event history is complete; `None` for files.
     pub(super) history_end: Option<Timestamp>,
-    pub(super) import_end: Option<Timestamp>,
-    /// When the first record of the topic arrived, if that record was read.
+    pub(super) import: Option<ImportExtent>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ImportExtent {
+    pub(super) oldest: Timestamp,
+    pub(super) newest: Timestamp,
+    pub(super) rows: u64,
+    /// The time of the topic's first event: `Timestamp::MAX` if it has none, and `None` if that event was not read.
     pub(super) topic_start: Option<Timestamp>,
 }
 
@@ -33,21 +43,34 @@ impl SourceExtent {
     ) -> Self {
         let root = plan.sources.root_source(source);
         let own = partitions.iter().filter(|(partition, _)| [root, source].contains(&partition.source()));
-        let of_topic = own.clone().filter(|(partition, _)| !partition.is_import());
-        let first_records = of_topic.filter_map(|(_, span)| span.first);
-        let has_first_records = first_records.clone().all(|(offset, _)| offset == 0);
-        Self {
-            newest_event: own.map(|(_, span)| span.end.max).max().filter(|time| *time > Timestamp::MIN),
-            history_end,
-            import_end: plan.sources[root].past.import.as_ref().map(|import| import.until()),
-            topic_start: first_records.map(|(_, arrival)| arrival).min().filter(|_| has_first_records),
-        }
+        let of_topic = own.clone().filter(|(partition, _)| !partition.is_import()).map(|(_, span)| span);
+        let has_first_records = of_topic.clone().all(|span| span.first.is_none_or(|(offset, _)| offset == 0));
+        let first_event = of_topic.filter_map(|span| span.first_event).min().unwrap_or(Timestamp::MAX);
+        let import = plan.sources[root].past.import.as_ref().map(|import| ImportExtent {
+            oldest: import.oldest.unwrap_or(Timestamp::MIN),
+            newest: import.newest(),
+            rows: import.rows(),
+            topic_start: has_first_records.then_some(first_event),
+        });
+        let newest_event = own.map(|(_, span)| span.end.max).max().filter(|time| *time > Timestamp::MIN);
+        Self { newest_event, history_end, import }
+    }
+}
+
+impl ImportExtent {
+    /// The time between the import and the topic, if it is too long for a pause. The history ends at `end`.
+    fn silence_before_topic(self, end: Timestamp) -> Option<Range<Timestamp>> {
+        let mean_gap = (self.newest - self.oldest).0 / self.rows.max(1) as i64;
+        let longest_pause = Span(mean_gap.saturating_mul(SILENT_GAPS_MAX)).clamp(SILENCE_MIN, SILENCE_MAX);
+        Some(self.newest..self.topic_start?.min(end)).filter(|silence| silence.start + longest_pause < silence.end)
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct KnownTimes {
     until: Timestamp,
+    /// The oldest imported event. An export rarely goes back to the first event of its source.
+    import_start: Option<Timestamp>,
     /// Long periods without events, in which the cluster may just not have received them.
     silences: Vec<Range<Timestamp>>,
 }
@@ -57,30 +80,33 @@ pub(super) enum WindowKnowledge {
     Known,
     /// The window reaches beyond the events.
     Unfinished,
-    /// The window reaches into a long silence.
+    /// The window reaches into a long silence, or ends before an import begins.
     Doubtful,
 }
 
 impl KnownTimes {
     /// `stated` is the time until which the user vouches for the events. Returns `None` if there is no input at all.
     pub(super) fn new(extent: SourceExtent, stated: Option<Timestamp>) -> Option<Self> {
-        let SourceExtent { newest_event, history_end, import_end, topic_start } = extent;
+        let SourceExtent { newest_event, history_end, import } = extent;
         let end = history_end.or(newest_event)?;
         if let Some(stated) = stated {
-            return Some(Self { until: history_end.map_or(stated, |end| end.min(stated)), silences: Vec::new() });
+            let until = history_end.map_or(stated, |end| end.min(stated));
+            return Some(Self { until, import_start: None, silences: Vec::new() });
         }
 
-        let after_events = newest_event.unwrap_or(Timestamp::MIN)..end;
-        let after_import = import_end.zip(topic_start).map(|(from, until)| from..until);
-        let silences = [after_events].into_iter().chain(after_import);
-        Some(Self { until: end, silences: silences.filter(|it| it.start + SILENCE_MAX < it.end).collect() })
+        let after_events =
+            Some(newest_event.unwrap_or(Timestamp::MIN)..end).filter(|it| it.start + SILENCE_MAX < it.end);
+        let after_import = import.and_then(|import| import.silence_before_topic(end));
+        let silences = after_events.into_iter().chain(after_import).collect();
+        Some(Self { until: end, import_start: import.map(|import| import.oldest), silences })
     }
 
     /// `window` includes the time for which late events are accepted.
     pub(super) fn of(&self, window: &Range<Timestamp>) -> WindowKnowledge {
+        let overlaps = |silence: &Range<Timestamp>| window.start < silence.end && silence.start < window.end;
         if window.end > self.until {
             WindowKnowledge::Unfinished
-        } else if self.silences.iter().any(|silence| window.start < silence.end && silence.start < window.end) {
+        } else if self.silences.iter().any(overlaps) || self.import_start >= Some(window.end) {
             WindowKnowledge::Doubtful
         } else {
             WindowKnowledge::Known
@@ -120,14 +146,24 @@ mod tests {
         assert_eq!(knowledge(until(45), Some(100), [11, 36]), [Known, Unfinished]);
     }
 
+    /// An import of the hours 0 to 20.
+    fn imported(rows: u64, topic_start: Option<Timestamp>) -> SourceExtent {
+        let import = Some(ImportExtent { oldest: hour(0), newest: hour(20), rows, topic_start });
+        SourceExtent { newest_event: Some(hour(100)), history_end: Some(hour(100)), import }
+    }
+
     #[test]
-    fn long_silence_between_an_import_and_the_topic_is_in_doubt() {
-        let extent = SourceExtent {
-            newest_event: Some(hour(100)),
-            history_end: Some(hour(100)),
-            import_end: Some(hour(20)),
-            topic_start: Some(hour(50)),
-        };
-        assert_eq!(knowledge(extent, None, [10, 11, 49, 50]), [Known, Doubtful, Doubtful, Known]);
+    fn silence_after_an_import_is_in_doubt_if_its_events_are_much_closer() {
+        let starts = [10, 11, 24, 25];
+        assert_eq!(knowledge(imported(100, Some(hour(25))), None, starts), [Known, Doubtful, Doubtful, Known]);
+        assert_eq!(knowledge(imported(10, Some(hour(25))), None, starts), [Known; 4]);
+        assert_eq!(knowledge(imported(100, None), None, starts), [Known; 4]);
+        assert_eq!(knowledge(imported(100, Some(Timestamp::MAX)), None, [10, 90]), [Known, Doubtful]);
+    }
+
+    #[test]
+    fn window_before_an_import_is_in_doubt() {
+        assert_eq!(knowledge(imported(100, None), None, [-10, -9]), [Doubtful, Known]);
+        assert_eq!(knowledge(imported(100, None), Some(50), [-10]), [Known]);
     }
 }

@@ -69,8 +69,6 @@ impl ImportExtent {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct KnownTimes {
     until: Timestamp,
-    /// The oldest imported event. An export rarely goes back to the first event of its source.
-    import_start: Option<Timestamp>,
     /// Long periods without events, in which the cluster may just not have received them.
     silences: Vec<Range<Timestamp>>,
 }
@@ -80,7 +78,7 @@ pub(super) enum WindowKnowledge {
     Known,
     /// The window reaches beyond the events.
     Unfinished,
-    /// The window reaches into a long silence, or ends before an import begins.
+    /// The window reaches into a long silence.
     Doubtful,
 }
 
@@ -91,14 +89,15 @@ impl KnownTimes {
         let end = history_end.or(newest_event)?;
         if let Some(stated) = stated {
             let until = history_end.map_or(stated, |end| end.min(stated));
-            return Some(Self { until, import_start: None, silences: Vec::new() });
+            return Some(Self { until, silences: Vec::new() });
         }
 
         let after_events =
             Some(newest_event.unwrap_or(Timestamp::MIN)..end).filter(|it| it.start + SILENCE_MAX < it.end);
         let after_import = import.and_then(|import| import.silence_before_topic(end));
-        let silences = after_events.into_iter().chain(after_import).collect();
-        Some(Self { until: end, import_start: import.map(|import| import.oldest), silences })
+        // An export rarely goes back to the first event of its source.
+        let before_import = import.map(|import| Timestamp::MIN..import.oldest);
+        Some(Self { until: end, silences: [after_events, after_import, before_import].into_iter().flatten().collect() })
     }
 
     /// `window` includes the time for which late events are accepted.
@@ -106,7 +105,7 @@ impl KnownTimes {
         let overlaps = |silence: &Range<Timestamp>| window.start < silence.end && silence.start < window.end;
         if window.end > self.until {
             WindowKnowledge::Unfinished
-        } else if self.silences.iter().any(overlaps) || self.import_start >= Some(window.end) {
+        } else if self.silences.iter().any(overlaps) {
             WindowKnowledge::Doubtful
         } else {
             WindowKnowledge::Known
@@ -162,8 +161,8 @@ mod tests {
     }
 
     #[test]
-    fn window_before_an_import_is_in_doubt() {
-        assert_eq!(knowledge(imported(100, None), None, [-10, -9]), [Doubtful, Known]);
+    fn window_that_begins_before_an_import_is_in_doubt() {
+        assert_eq!(knowledge(imported(100, None), None, [-10, -1, 0]), [Doubtful, Doubtful, Known]);
         assert_eq!(knowledge(imported(100, None), Some(50), [-10]), [Known]);
     }
 }

@@ -240,7 +240,7 @@ impl TableLoader {
         ledger
     }
 
-    /// Begins the topic's ledger with a loss if retention has deleted any record before the upgrade. Without a ledger,
+    /// Starts the topic's ledger with a loss if retention has deleted any record before the upgrade. Without a ledger,
     /// the loader has not recorded whether it had read them.
     pub(super) fn note_loss_before_upgrade(
         &mut self,

@@ -81,9 +81,10 @@ fn compare_with_uncached(
     reads_every: u64,
     (unit, lateness): (i64, i64),
 ) -> Result<(), TestCaseError> {
+    let allowed_seconds = 1440 * lateness * unit / SECOND;
     let features: String = features.iter().enumerate().map(|(at, it)| format!("f{at}: {{ {it} }}, ")).collect();
     let text = format!("project: p\nentities: {{ e: {{ join_keys: [k] }} }}
-sources: {{ s: {{ kafka: {{ topic: s }}, format: json, event_timestamp: ts, allowed_lateness: 2h, fields: {{ k: k, x: {{ path: x, type: int }} }} }} }}
+sources: {{ s: {{ kafka: {{ topic: s }}, format: json, event_timestamp: ts, allowed_lateness: {allowed_seconds}s, fields: {{ k: k, x: {{ path: x, type: int }} }} }} }}
 feature_views: {{ v: {{ entity: e, source: s, features: {{ {features} }} }} }}");
     let plan = Arc::new(compile(&text, "test", None, ControlIndex(0)).unwrap_or_else(|mistakes| panic!("{mistakes}")));
     let [(mut cached, ranges), (mut plain, _)] = [(); 2].map(|()| shard(&plan, 1));

@@ -10,6 +10,7 @@
 //!
 //! - Topics: `topic` follows a topic, and `version_clock` assigns times to its records. `topic_comparison` reads
 //!   a whole topic, and `topic_changes` decides how far to trust one that was replaced or has grown.
+//!   `earlier_loads` finds the changes that may have been missed before an upgrade.
 //! - Files: `files` loads them, `survey` reads them, `verdict` refuses bad ones, and `ties` chooses among duplicate
 //!   rows. [`SourceCheck`] applies the same rules to the files of a training set.
 //! - Differences between source and table: `compare` for an undated table, and `dated` for a dated one.
@@ -27,6 +28,7 @@ mod check;
 mod compare;
 mod current_rows;
 mod dated;
+mod earlier_loads;
 mod erasure;
 mod files;
 mod linker;

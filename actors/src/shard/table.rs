@@ -142,7 +142,7 @@ impl ShardReader<'_> {
         let values = row.and_then(|row| unpack_values(&table.row, row.words).ok()).unwrap_or_default();
         // A deletion proves nothing, because a comparison may have made it for a row whose records are lost.
         let version_time = row.map(|row| row.time);
-        let may_be_outdated = source.past.lost_rows.is_some_and(|lost| lost.affects_row(source, version_time, time));
+        let may_be_outdated = source.past.lost_rows.is_some_and(|lost| lost.affects_row(version_time, time));
         for result in results {
             let reading = field_reading(values.get(*result), absent);
             readings.append_reading(FeatureReading { partial_coverage: may_be_outdated, ..reading });

@@ -151,7 +151,7 @@ impl TableLoader {
         let since = scope.logged_since(&ledger.versions, ports.now());
         let offsets = scope::first_offset(&ledger.versions, since)..self.head.end;
         if !scope.times.is_empty()
-            && let Some(gap) = ports.read_log(offsets, &mut |record| survey.add_logged(record, since))?
+            && let Some(gap) = ports.read_log(offsets, &mut |_, record| survey.add_logged(record, since))?
         {
             ledger.versions.gap = Some(gap);
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::diagnostics::quotation::{InputQuotation, QuotingMessage};
 use featuregrid_protocol::ids::{Offset, TopicId};
 use featuregrid_protocol::key::KeyHash;
@@ -132,11 +133,11 @@ pub trait LoaderPorts {
     fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError>;
 
     /// Calls `take` with the records of the table log that were accepted when they were written, and are not erased.
-    /// Returns a description of the gap if some records are lost.
+    /// The timestamp of a place is the time of the load. Returns a description of the gap if some records are lost.
     fn read_log(
         &self,
         offsets: Range<Offset>,
-        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+        take: &mut dyn FnMut(RecordPlace, TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError>;
 
     fn schema(&self, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError>;

@@ -66,7 +66,7 @@ impl TableLoader {
         let now = ports.now();
         let topic = ports.topic()?;
         if self.has_topic_ledger() {
-            self.note_loss_before_upgrade(ports, &topic)?;
+            self.check_earlier_loads(ports, &topic)?;
             let cursor = &mut self.head.cursor;
             let position = if cursor.position == SourcePosition::Unknown { &self.followed } else { &cursor.position };
             topic_changes::note_topic(&mut cursor.ledger.topic, position, &topic);

@@ -240,34 +240,8 @@ impl TableLoader {
         ledger
     }
 
-    /// Starts the topic's ledger with a loss if retention has deleted any record before the upgrade. Without a ledger,
-    /// the loader has not recorded whether it had read them.
-    pub(super) fn note_loss_before_upgrade(
-        &mut self,
-        ports: &impl LoaderPorts,
-        topic: &TopicState,
-    ) -> Result<(), LoadError> {
-        let cursor = &self.head.cursor;
-        let is_first_with_ledger = cursor.first_load.is_some() && cursor.ledger.topic.id.is_none();
-        let has_seen_loss = cursor.retained_rows.is_some();
-        if !is_first_with_ledger || !(topic.has_retention || has_seen_loss) {
-            return Ok(());
-        }
-
-        let mut newest_start = None;
-        for (partition, earliest) in ports.earliest_offsets()?.into_iter().filter(|(_, earliest)| *earliest > 0) {
-            newest_start = newest_start.max(Some(first_timestamp(ports, topic, partition, earliest)?));
-        }
-        // The topic may have been created again since, and then it does not tell the time of the loss.
-        let Some(start) = newest_start.or(has_seen_loss.then_some(self.head.load_time)) else { return Ok(()) };
-        self.head.cursor.ledger.topic.newest_lost = Some(self.newest_lost(start));
-        // A comparison stores the ledger even if the topic has no new record.
-        self.require_comparison();
-        Ok(())
-    }
-
     /// The bound [`LostRows::newest`] for a partition whose first remaining record has the timestamp `start`.
-    fn newest_lost(&self, start: Timestamp) -> Timestamp {
+    pub(super) fn newest_lost(&self, start: Timestamp) -> Timestamp {
         let source = self.source_plan();
         let newest = if source.has_own_times() { start + source.max_skew } else { start };
         let is_first_load = self.head.cursor.first_load.is_none();
@@ -296,25 +270,5 @@ impl TableLoader {
             "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
             loaded + rejected
         ))
-    }
-}
-
-/// The timestamp of the first record of a partition that begins at `earliest`, or the current time if that is earlier
-/// or the partition is empty.
-fn first_timestamp(
-    ports: &impl LoaderPorts,
-    topic: &TopicState,
-    partition: u32,
-    earliest: u64,
-) -> Result<Timestamp, LoadError> {
-    let mut first = None;
-    let read = ports.read_topic(&[(partition, earliest)].into(), &[].into(), &topic.ends, &mut |_, record| {
-        first = Some(record.log_timestamp);
-        // An error ends the reading of the topic.
-        Err(LoadError::Interrupted)
-    });
-    match first {
-        Some(timestamp) => Ok(timestamp.min(ports.now())),
-        None => read.map(|()| ports.now()),
     }
 }

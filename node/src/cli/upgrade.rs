@@ -9,7 +9,8 @@ use anyhow::bail;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{remark, say};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::plan::LostRows;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{LostRows, Plan};
 use featuregrid_protocol::wire::v1::{SyncTableRequest, UpgradeRequest, UpgradeResponse};
 use featuregrid_server::client;
 use serde_json::json;
@@ -53,62 +54,71 @@ pub(super) async fn run(arguments: UpgradeArguments) -> anyhow::Result<ExitCode>
             say!("format level {level} is in force; releases that only read level {previous} can no longer start")
         }
     }
-    if previous < FormatLevel::LOST_ROWS.0 {
-        await_lost_rows(&address, wait).await;
-    }
-    if previous < FormatLevel::LOCAL_PARQUET_TIMES.0 {
-        warn_of_zones(&address).await;
+    if previous < FormatLevel::LOST_ROWS.max(FormatLevel::LOCAL_PARQUET_TIMES).0 {
+        // The upgrade has succeeded, also for a caller who may not see the definitions.
+        match served(&address).await {
+            Ok(served) => {
+                print_warnings(&await_flags(&address, &served.plan, wait).await);
+                print_warnings(&refill_warnings(&served.plan));
+                print_warnings(&zone_warnings(&served.plan));
+            }
+            Err(_) => remark!(
+                "warning: the topics of tables may not be checked for lost records yet; see `featuregrid tables`"
+            ),
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Waits until each loader has checked its topic for records that retention has deleted, so that their flags are in
-/// force when the command ends. Names the sources that get such flags.
-async fn await_lost_rows(address: &str, wait: Duration) {
+/// Waits until each loader has checked its topic for records that it may have missed, so that their flags are in force
+/// when the command ends. Returns warnings that name the sources with lost rows.
+async fn await_flags(address: &str, plan: &Plan, wait: Duration) -> Vec<String> {
     let deadline = Instant::now() + wait;
-    let (Ok(before), Ok(mut client)) = (served(address).await, client::tables(address, Duration::ZERO).await) else {
-        return remark!(
-            "warning: the topics of tables may not be checked for lost records yet; see `featuregrid tables`"
-        );
-    };
-
-    let sources = before.plan.sources.iter().filter(|source| !source.past.is_pending && source.has_row_topic());
-    let names = Vec::from_iter(sources.map(|source| source.name.clone()));
-    if names.is_empty() {
-        return;
-    }
-
-    let mut warnings = vec![format!(
-        "earlier releases have not recorded when they missed changes of `{}`, as in an outage or before a change of `topic`, so lookups and training rows of such times can be wrong without a flag; refill the sources that look them up, and leave such times out of training sets",
-        names.join("`, `")
-    )];
-    for name in &names {
+    let mut warnings = Vec::new();
+    for source in plan.sources.iter().filter(|source| !source.past.is_pending && source.has_row_topic()) {
+        let name = &source.name;
         let mut request = tonic::Request::new(SyncTableRequest { table: name.clone(), ..Default::default() });
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-        if client.sync_table(request).await.is_err() {
+        let is_checked = match client::tables(address, Duration::ZERO).await {
+            Ok(mut client) => client.sync_table(request).await.is_ok(),
+            Err(_) => false,
+        };
+        if !is_checked {
             warnings.push(format!(
                 "`{name}` may lack flags for lost records until `featuregrid tables sync {name}` succeeds"
             ));
         }
     }
 
-    let plan = served(address).await.map_or(before.plan, |after| after.plan);
+    // A loader reports its loss through a control entry.
+    let checked = served(address).await;
+    let plan = checked.as_ref().map_or(plan, |checked| &checked.plan);
     for source in plan.sources.iter().filter(|source| source.past.lost_rows.is_some()) {
         warnings.push(format!(
             "{}; if you know that every record was loaded in time, run that command without a snapshot and without --accept",
             LostRows::warning(source)
         ));
     }
-    print_warnings(&warnings);
+    warnings
+}
+
+/// Names the derived sources whose stored lookups get their corrections and flags only from a refill.
+fn refill_warnings(plan: &Plan) -> Vec<String> {
+    let derivations = plan.derivations();
+    let looks_up_topic =
+        |source: &SourceId| derivations.looked_up(*source).any(|view| plan.source_of(view).has_row_topic());
+    let names =
+        derivations.derived_sources().into_iter().filter(looks_up_topic).map(|source| &plan.sources[source].name);
+    Vec::from_iter(names.map(|name| format!(
+        "the lookups that `{name}` has stored before the upgrade are not corrected or flagged yet; run `featuregrid apply DEFINITIONS --refill {name}`"
+    )))
 }
 
 /// Names the tables whose Parquet times may now differ from those that they have served.
-async fn warn_of_zones(address: &str) {
-    // The upgrade has succeeded, also for a caller who may not see the definitions.
-    let Ok(served) = served(address).await else { return };
-    let tables = served.plan.sources.iter().filter(|source| !source.past.is_pending && source.has_files_with_zones());
-    print_warnings(&Vec::from_iter(tables.map(|table| format!(
+fn zone_warnings(plan: &Plan) -> Vec<String> {
+    let tables = plan.sources.iter().filter(|source| !source.past.is_pending && source.has_files_with_zones());
+    Vec::from_iter(tables.map(|table| format!(
         "table `{0}` reads its files again, because `zone` now applies to Parquet times without a zone; if it has such times, they stay in UTC in rows whose files are gone, and for earlier times of an undated table; restore those files, refill the sources that look it up, and train with --events {0}=PATH",
         table.name
-    ))));
+    )))
 }

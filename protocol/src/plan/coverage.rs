@@ -23,7 +23,7 @@ use crate::ids::{ControlIndex, SourceId};
 use crate::import::LogCutover;
 use crate::limits::EVALUATION_TIME_STEP;
 use crate::position::{ActivationPoint, OffsetVector};
-use crate::time::{Span, Timestamp};
+use crate::time::Timestamp;
 
 /// Describes the events of `source` that are missing from the columns added at control entry `since`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,15 +56,13 @@ impl LostRows {
         Self::up_to(if source.has_own_times() { newest } else { Timestamp::MIN })
     }
 
-    /// Whether a lost record may decide what a read of `table` at `time` should find. `version` is the time of the
-    /// row that it has found, if any.
+    /// Whether a lost record may decide what a read of a table at `time` should find. `version` is the time of the row
+    /// that it has found, if any.
     #[must_use]
-    pub fn affects_row(self, table: &SourcePlan, version: Option<Timestamp>, time: Timestamp) -> bool {
-        let delay = table.table().and_then(|table| table.dated).map_or(Span(0), |dated| dated.delay);
-        let is_replaced = version.is_some_and(|version| version > self.newest + delay);
-        let has_expired = table.row_lifetime().is_some_and(|lifetime| time > self.newest + lifetime);
+    pub fn affects_row(self, version: Option<Timestamp>, time: Timestamp) -> bool {
+        let is_replaced = version.is_some_and(|version| version > self.newest);
         let is_restored = self.restored.is_some_and(|restored| time >= restored);
-        !(is_replaced || has_expired || is_restored)
+        !(is_replaced || is_restored)
     }
 
     #[must_use]

@@ -11,6 +11,7 @@ use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow, TableSection}
 use featuregrid_actors::tables::{
     FileShape, LoadError, LoadMode, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState,
 };
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::position::PartitionPosition;
@@ -103,7 +104,7 @@ impl<W: LoaderWorld> LoaderPorts for SimPorts<'_, W> {
     fn read_log(
         &self,
         offsets: Range<Offset>,
-        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+        take: &mut dyn FnMut(RecordPlace, TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError> {
         let world = self.world.borrow();
         let segments = world.segments(self.table).iter().filter(|it| offsets.contains(&it.head.first));
@@ -113,7 +114,7 @@ impl<W: LoaderWorld> LoaderPorts for SimPorts<'_, W> {
         for (place, record) in segments.flat_map(|segment| segment.records_from(segment.head.first)) {
             let raw = RawRecord::at(place, record);
             if !raw.is_erased() && decoder.erasure_matcher().remains(&raw).is_none() {
-                take(record.clone())?;
+                take(place, record.clone())?;
             }
         }
         Ok(None)

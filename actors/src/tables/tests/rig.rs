@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{compile, next_plan};
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::erasure::{ErasureKey, ErasureRequest, ErasureSalt};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
@@ -216,14 +217,14 @@ impl LoaderPorts for TableRig {
     fn read_log(
         &self,
         offsets: Range<Offset>,
-        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+        take: &mut dyn FnMut(RecordPlace, TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError> {
         let mut decoder = RecordDecoder::new(Arc::clone(&self.plan), PARTITION, PartitionPosition::start(0));
         for segment in self.log.borrow().iter().filter(|segment| offsets.contains(&segment.head.first)) {
             self.rows_read.update(|rows| rows + segment.records.len());
             for (place, record) in segment.records_from(0) {
                 if decoder.erasure_matcher().remains(&RawRecord::at(place, record)).is_none() {
-                    take(record.clone())?;
+                    take(place, record.clone())?;
                 }
             }
         }

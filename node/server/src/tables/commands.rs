@@ -333,7 +333,7 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
     }
     if let Some(TimeRange { oldest, newest }) = ledger.unfollowed.last().filter(|period| is_recent(period.newest)) {
         warnings.push(format!(
-            "the loader may have missed changes from {oldest} to {newest}, so the lookups of that time keep their flags; it has found a gap in the offsets of that time, and cannot tell a transaction marker from a record that compaction has removed; leave the flagged rows out of training sets"
+            "the loader may have missed changes from {oldest} to {newest}, so the lookups and training rows of that time are flagged; it has lost its position, or found a gap in the offsets, which may be a compacted record or only a transaction marker; leave the flagged rows out of training sets"
         ));
     }
     warnings

@@ -11,6 +11,7 @@ use featuregrid_archive::PastError;
 use featuregrid_archive::reader::{HistoryPiece, ScanLength};
 use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::background;
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
@@ -27,7 +28,7 @@ pub(super) struct LoggedRows<'a> {
     pub(super) partition: PartitionId,
     pub(super) is_cancelled: &'a AtomicBool,
     /// Receives each record.
-    pub(super) take: &'a mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    pub(super) take: &'a mut dyn FnMut(RecordPlace, TableRecord) -> Result<(), LoadError>,
     /// A decoder that only recognizes erased records, under the loader's plan, which has all erasures.
     pub(super) erasures: RecordDecoder,
     /// Describes the first records that are lost.
@@ -35,7 +36,7 @@ pub(super) struct LoggedRows<'a> {
 }
 
 impl LoggedRows<'_> {
-    /// Passes the records at these offsets to `take`. The bounds must be segment boundaries.
+    /// Passes the records at these offsets to `take`. Among the stored segments, the bounds must be those of segments.
     pub(super) fn read(&mut self, Range { mut start, end }: Range<Offset>) -> Result<(), LoadError> {
         while start < end {
             let segments = background::handle().block_on(self.log.segments_from(start)).map_err(waiting)?;
@@ -73,7 +74,7 @@ impl LoggedRows<'_> {
 
             let outcome = decoder.get_or_insert_with(new_decoder).record(&raw);
             if outcome.is_some_and(RecordOutcome::is_accepted) {
-                (self.take)(record)?;
+                (self.take)(RecordPlace { offset, log_timestamp: head.load_time, admit: false }, record)?;
             }
         }
         Ok(head.end)
@@ -104,7 +105,8 @@ impl LoggedRows<'_> {
                     && !is_erased(&mut self.erasures, raw)
                 {
                     let payload = raw.payload.map(<[u8]>::to_vec);
-                    (self.take)(TableRecord { key: None, payload, headers: raw.headers.to_vec() })?;
+                    let place = RecordPlace { offset: raw.offset, log_timestamp: raw.log_timestamp, admit: false };
+                    (self.take)(place, TableRecord { key: None, payload, headers: raw.headers.to_vec() })?;
                 }
                 Ok(ControlFlow::Continue(()))
             })?;

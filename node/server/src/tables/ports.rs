@@ -22,6 +22,7 @@ use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::{background, clock};
 use featuregrid_files::import::DiskSort;
 use featuregrid_object_store::write::create;
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SEGMENT_BYTES;
@@ -231,7 +232,7 @@ impl LoaderPorts for NodePorts<'_> {
     fn read_log(
         &self,
         offsets: Range<Offset>,
-        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+        take: &mut dyn FnMut(RecordPlace, TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError> {
         let partition = PartitionId::of_table(self.source);
         let mut rows = LoggedRows {
@@ -240,7 +241,7 @@ impl LoaderPorts for NodePorts<'_> {
             log: self.log,
             partition,
             is_cancelled: &self.grant.has_ended,
-            take: &mut |row| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) },
+            take: &mut |place, row| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(place, row) },
             erasures: RecordDecoder::without_views(Arc::clone(self.plan), partition, PartitionPosition::start(0)),
             gap: None,
         };

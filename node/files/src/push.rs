@@ -8,7 +8,7 @@ use featuregrid_actors::decode::{DecodedField, RecordHeader};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::{PUSHED_EVENTS_MAX, RECORD_BYTES_MAX};
-use featuregrid_protocol::plan::{Plan, RecordFormat, RecordPart};
+use featuregrid_protocol::plan::{JoinKey, Plan, RecordFormat, RecordPart};
 use serde::{Deserialize, Serialize};
 
 use crate::chunk_file::ChunkFile;
@@ -48,6 +48,7 @@ pub struct PreparedPush {
 struct UnusualRecords {
     tombstones: u64,
     admitted: u64,
+    float_keys: u64,
 }
 
 impl UnusualRecords {
@@ -55,6 +56,7 @@ impl UnusualRecords {
         let kinds = [
             (self.tombstones, "tombstones, which are no events and are left out"),
             (self.admitted, "records with `admit`, which may count again in a second push, also with an `event_id`"),
+            (self.float_keys, "rows with a key like `7.0`, which is text here, and so another entity than `7`"),
         ];
         kinds.into_iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{kind}: {count}"))
     }
@@ -174,6 +176,16 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             !self.plan.sources[source].rows_share_ids(),
             "rows with the same event id would be duplicates; export one row for each record, with the list of `explode` in a column"
         );
+
+        let declared = &self.plan.sources[source].fields;
+        let is_float_key = |(_, key): &(String, JoinKey)| match *key {
+            JoinKey::Field(slot) => {
+                matches!(&fields[slot], DecodedField::Text(text) if declared[slot].keeps_whole_float(text))
+            }
+            JoinKey::Computed(_) => false,
+        };
+        let mut keys = self.plan.views.iter().filter(|view| view.source == source).flat_map(|view| &view.keys);
+        self.unusual.float_keys += u64::from(keys.any(is_float_key));
 
         let payload = block.payload(row.index, fields)?.into_bytes();
         self.push.add(FileEvent { place: row.at.to_string(), payload, key: None, headers: Vec::new(), admit: false })

@@ -34,6 +34,12 @@ impl FieldPlan {
         };
         if is_number { self.rules.reading.number_key(text) } else { text.into() }
     }
+
+    /// Whether `text` looks like `7.0`, and is another key than `7`.
+    #[must_use]
+    pub fn keeps_whole_float(&self, text: &str) -> bool {
+        is_whole_float(text) && self.text_key(text) == text
+    }
 }
 
 /// Whether `text` is an integer followed by a point and only zeros, such as `7.0` or `7.00`.

@@ -123,6 +123,11 @@ def test_field_that_no_event_has_is_a_warning(servers):
     assert "no event has the field `amount`" in done.stderr
 
 
+def test_text_key_that_looks_like_a_float_is_a_warning(servers):
+    file = servers.write("events.csv", f"id,user_id,amount,ts\n1,1001.0,5,{int(time.time()) * 1000}\n")
+    assert "a key like `7.0`" in start(servers).command("push", "payments", "--events", file).stderr
+
+
 def test_empty_input_is_a_warning(servers):
     assert "the input has no event" in start(servers).command("push", "payments", "--events", "-", input="").stderr
 

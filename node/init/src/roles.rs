@@ -124,7 +124,9 @@ impl InferredSource {
                 true => column.is_subtractable(),
                 false => matches!(column.of, ColumnType::Number(..)),
             };
-            is_number && !is_key && !is_row_key && !is_index && column.sampled.last_word() != "id"
+            // The mean of a label would leak the outcome into the features.
+            let is_id_or_label = ["id", "label", "target", "fraud"].contains(&column.sampled.last_word().as_str());
+            is_number && !is_key && !is_row_key && !is_index && !is_id_or_label
         };
         self.fields.iter().filter(is_measure).take(MEANS_MAX)
     }

@@ -115,7 +115,7 @@ fn events_without_a_key_are_filtered() {
 
 #[test]
 fn only_measures_get_a_mean() {
-    for (name, has_mean) in [("amount", true), ("order_id", false), ("index", false)] {
+    for (name, has_mean) in [("amount", true), ("order_id", false), ("index", false), ("is_fraud", false)] {
         let inferred = of_rows(&with_column(name, &["1", "2"]), &InferenceOptions::default()).unwrap();
         assert_eq!(setting(&inferred, &format!("{name}_mean")).is_some(), has_mean, "{name}");
     }

@@ -11,9 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub use self::intervals::{
-    HOLE_MIN, ImportChange, ImportInterval, ImportScope, ImportedPast, LogCutover, ReplayedEvents,
-};
+pub use self::intervals::{ImportChange, ImportInterval, ImportScope, ImportedPast, LogCutover, ReplayedEvents};
 use crate::ids::Offset;
 use crate::time::Timestamp;
 

@@ -113,6 +113,32 @@ impl TypedRequestColumns {
         Self(values.into_iter().map(|value| vec![value]).collect())
     }
 
+    /// Combines the values of single entities, which may be those of different views.
+    #[must_use]
+    pub fn of_each<'c>(entities: impl ExactSizeIterator<Item = &'c Self>) -> Self {
+        let count = entities.len();
+        let mut all = Self::default();
+        for (row, one) in entities.enumerate() {
+            all.set_row(row, count, one.0.iter().map(|column| column.first().cloned().unwrap_or_default()));
+        }
+        all
+    }
+
+    /// Sets the values of one out of `entities`. Values that are never set are null.
+    pub fn set_row(&mut self, row: usize, entities: usize, values: impl Iterator<Item = TypedRequestValue>) {
+        for (at, value) in values.enumerate() {
+            if at == self.0.len() {
+                self.0.push(vec![TypedRequestValue::Null; entities]);
+            }
+            self.0[at][row] = value;
+        }
+    }
+
+    /// The values of the first entity.
+    pub fn into_first_row(self) -> impl Iterator<Item = TypedRequestValue> {
+        self.0.into_iter().map(|column| column.into_iter().next().unwrap_or_default())
+    }
+
     /// Repeats the values of the first entity `entities` times.
     #[must_use]
     pub fn repeated(&self, entities: usize) -> Self {

@@ -1,5 +1,5 @@
 //! Timestamps and spans in microseconds UTC. [`zone`] provides time zones; [`epoch`] and [`civil`] read other
-//! notations than RFC 3339.
+//! notations than RFC 3339. [`holes`] finds missing periods among event times.
 //!
 //! The range of `jiff` ends 26 hours before the end of the year 9999. `cycle` handles these hours by shifting them back
 //! 400 years, after which the calendar repeats. `cycle::split` returns a `jiff` time and the years it was shifted by.
@@ -7,6 +7,7 @@
 pub mod civil;
 mod cycle;
 pub mod epoch;
+pub mod holes;
 mod periods;
 mod range;
 mod utc;

@@ -69,6 +69,8 @@ pub struct HistoryFacts {
     pub(super) newest_missing: BTreeMap<SourceId, Timestamp>,
     /// The event times of the partitions that have event ids and are treated as sorted by time.
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
+    /// The times of all events of each source, if [`super::TrainingHistory::note_all_times`] was called.
+    pub event_times: BTreeMap<SourceId, EventTimeline>,
 }
 
 impl HistoryFacts {
@@ -111,6 +113,13 @@ impl HistoryFacts {
         }
         for (partition, times) in &later.timelines {
             self.timelines.entry(*partition).or_default().merge(times);
+        }
+        // Only whole passes collect these. They all read to the end, so the one with the most events includes the others.
+        for (source, times) in later.event_times {
+            let longest = self.event_times.entry(source).or_default();
+            if times.events() > longest.events() {
+                *longest = times;
+            }
         }
     }
 

@@ -152,6 +152,8 @@ struct HistoryPartition {
     backlog_end: Offset,
     /// The event times, which are needed to detect duplicates with `EventOrder::Time`.
     timeline: EventTimeline,
+    /// The same for any order, if they are wanted.
+    all_times: Option<EventTimeline>,
     /// The records that have raised the maximum event time since the last call of `take_advances`.
     advances: Vec<ClockAdvance>,
     /// The records in the decoder's open chunk of rows, in order.
@@ -237,13 +239,14 @@ impl HistoryPartition {
         span.end = LogCursor { next, max };
     }
 
-    /// Adds the event times of an accepted record to the timeline, if duplicate detection needs them.
+    /// Adds the event times of an accepted record to the timelines that are needed.
     #[inline]
     fn note_times(&mut self, offset: Offset, times: DraftTimes, order: EventOrder) {
-        if order == EventOrder::Time && self.decoder.source_plan().event_id.is_some() {
-            self.timeline.add(times.oldest, offset);
+        let finds_duplicates = order == EventOrder::Time && self.decoder.source_plan().event_id.is_some();
+        for timeline in finds_duplicates.then_some(&mut self.timeline).into_iter().chain(&mut self.all_times) {
+            timeline.add(times.oldest, offset);
             if times.newest > times.oldest {
-                self.timeline.add(times.newest, offset);
+                timeline.add(times.newest, offset);
             }
         }
     }
@@ -323,6 +326,7 @@ pub struct TrainingHistory {
     needs_applied_at: bool,
     /// Records without offsets of their own are numbered from this one, in each partition.
     numbering_start: Offset,
+    notes_all_times: bool,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
     retention: RowRetention,
     /// The counts of rounded values from the threads that decode batches, which see each record exactly one time.
@@ -347,6 +351,7 @@ impl TrainingHistory {
             needs_applied_at: scope.needs_applied_at(&plan),
             plan,
             numbering_start: 0,
+            notes_all_times: false,
             partitions: BTreeMap::new(),
             retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
             rounding: BTreeMap::new(),
@@ -365,6 +370,11 @@ impl TrainingHistory {
     /// Sets the first offset to assign to records that have none. Must be called before any record is added.
     pub fn number_from(&mut self, offset: Offset) {
         self.numbering_start = offset;
+    }
+
+    /// Collects [`HistoryFacts::event_times`]. Must be called before any record is added.
+    pub fn note_all_times(&mut self) {
+        self.notes_all_times = true;
     }
 
     /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
@@ -430,6 +440,7 @@ impl TrainingHistory {
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
             backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
             timeline: EventTimeline::default(),
+            all_times: self.notes_all_times.then(EventTimeline::default),
             advances: Vec::new(),
             open: Vec::new(),
             next_arrival: None,
@@ -641,6 +652,13 @@ impl TrainingHistory {
             *facts.counters.entry(id.source()).or_default() += &counters;
             facts.rounding.entry(id.source()).or_default().add(&partition.decoder.take_rounding());
             facts.partitions.insert(id, partition.span);
+            if let Some(mut times) = partition.all_times {
+                // A hole may begin before the records that were read.
+                if partition.span.start.max > Timestamp::MIN {
+                    times.add(partition.span.start.max, 0);
+                }
+                facts.event_times.entry(id.source()).or_default().merge(&times);
+            }
             if partition.timeline != EventTimeline::default() {
                 facts.timelines.insert(id, partition.timeline);
             }

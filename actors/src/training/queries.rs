@@ -267,9 +267,9 @@ impl QueryScope {
 
 /// Supplies the request values of each query and receives its result.
 pub trait QueryHandler {
-    /// The request values for the view of each query. The result is empty if no query has any, which is the default.
-    fn request_values(&self, _queries: &[u32]) -> Vec<TypedRequestColumns> {
-        Vec::new()
+    /// The request values of these queries, with one row for each. By default, there are none.
+    fn request_values(&self, _queries: &[u32]) -> TypedRequestColumns {
+        TypedRequestColumns::default()
     }
 
     fn on_results(&mut self, batch: &ResultBatch);
@@ -321,6 +321,12 @@ impl QueryAppender<'_> {
         if self.pending.len() == INTERNED_TOGETHER {
             self.intern_pending();
         }
+    }
+
+    /// As [`TrainingQueries::bytes`], without the clocks.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.queries.own_bytes()
     }
 
     fn intern_pending(&mut self) {
@@ -375,8 +381,9 @@ impl TrainingQueries {
         self.push_for_entity(entity, view, as_of, cutoff);
     }
 
-    /// For many queries, a faster way to [`Self::push`] them.
-    pub fn appender(&mut self) -> QueryAppender<'_> {
+    /// For many queries, a faster way to [`Self::push`] them. Reserves room for `expected` queries.
+    pub fn appender(&mut self, expected: usize) -> QueryAppender<'_> {
+        self.list.reserve_exact(expected);
         QueryAppender { queries: self, pending: Vec::with_capacity(INTERNED_TOGETHER) }
     }
 
@@ -578,10 +585,14 @@ impl TrainingQueries {
     /// The approximate memory that the queries need until they are evaluated.
     #[must_use]
     pub fn bytes(&self, clocks: &QueryClocks) -> usize {
+        self.own_bytes() + clocks.bytes()
+    }
+
+    fn own_bytes(&self) -> usize {
         // The additional `u32`s are the indexes that group queries and entities for the replay.
         let query = size_of::<TrainingQuery>() + size_of::<u32>();
         let entity = size_of::<QueriedEntity>() + size_of::<(u64, u32)>() + 3 * size_of::<u32>();
-        self.list.len() * query + self.entities.len() * entity + self.heap_bytes + clocks.bytes()
+        self.list.len() * query + self.entities.len() * entity + self.heap_bytes
     }
 
     pub(super) fn view_of(&self, query: &TrainingQuery) -> &ViewPlan {

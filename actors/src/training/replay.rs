@@ -29,7 +29,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::request::{TypedRequestColumns, TypedRequestRow};
+use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -135,7 +135,8 @@ impl TrainingPart<'_> {
     pub fn evaluate(self, shard: &mut ReplayShard, handler: &mut impl QueryHandler) -> io::Result<ReplayCounts> {
         let queries = self.replay.queries;
         let schedule = ReplaySchedule::new(queries, self.replay.entities(self.bucket), self.slice);
-        let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, sent: Vec::new(), shard, handler };
+        let sent = TypedRequestColumns::default();
+        let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, sent, shard, handler };
 
         let counts = match self.replay_in_memory(&schedule, &mut run)? {
             Some(counts) => counts,
@@ -296,7 +297,7 @@ struct ReplayRun<'a, H> {
     /// The number of steps that have begun. The last of them may still get rows.
     begun: usize,
     /// The request values of the current block of `LOADED_TOGETHER` steps.
-    sent: Vec<TypedRequestColumns>,
+    sent: TypedRequestColumns,
     shard: &'a mut ReplayShard,
     handler: &'a mut H,
 }
@@ -377,7 +378,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             let queries = Vec::from_iter(self.steps[step..].iter().take(LOADED_TOGETHER).map(|step| step.query));
             self.sent = self.handler.request_values(&queries);
         }
-        let sent = self.sent.get(step % LOADED_TOGETHER).map_or(TypedRequestRow::default(), |sent| sent.row(0));
+        let sent = self.sent.row(step % LOADED_TOGETHER);
 
         let ReplayStep { query: number, entity, as_of, clock, visible, .. } = self.steps[step];
         let ReplayShard { shard, selections, results } = self.shard;

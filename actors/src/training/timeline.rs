@@ -2,21 +2,22 @@
 //!
 //! Duplicate detection forgets an event id when the partition's maximum event time has advanced far enough, through
 //! events of any key. For each event, the timeline tells what that maximum would have been if the partition's events
-//! had arrived sorted by time.
+//! had arrived sorted by time. For labels, a timeline shows the holes among the events of a source.
 
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, HoleFinder};
+use featuregrid_protocol::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Limits a timeline to about 100 KiB, because every task of a distributed training set receives it. With more distinct
+/// Limits a timeline to about 130 KiB, because every task of a distributed training set receives it. With more distinct
 /// times than this, a gap between events that lies within one bucket is overlooked.
 const BUCKETS_MAX: usize = 4096;
 
 /// Event times in buckets of equal width. The result does not depend on the order or the grouping of additions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct EventTimeline {
+pub struct EventTimeline {
     /// The key of a bucket is the time shifted right by this many bits.
     shift: u32,
     buckets: BTreeMap<i64, TimeBucket>,
@@ -28,11 +29,12 @@ struct TimeBucket {
     first: (Timestamp, Offset),
     /// The time of the latest event in the bucket.
     last: Timestamp,
+    events: u64,
 }
 
 impl EventTimeline {
-    pub(super) fn add(&mut self, time: Timestamp, offset: Offset) {
-        self.insert(TimeBucket { first: (time, offset), last: time });
+    pub fn add(&mut self, time: Timestamp, offset: Offset) {
+        self.insert(TimeBucket { first: (time, offset), last: time, events: 1 });
         self.enforce_bucket_limit();
     }
 
@@ -60,9 +62,24 @@ impl EventTimeline {
         }
     }
 
+    pub(super) fn events(&self) -> u64 {
+        self.buckets.values().map(|bucket| bucket.events).sum()
+    }
+
+    #[must_use]
+    pub fn holes(&self) -> FoundHoles {
+        let mut finder = HoleFinder::new(HOLE_MIN);
+        for TimeBucket { first: (oldest, _), last, events } in self.buckets.values().copied() {
+            finder.add_run(TimeRange { oldest, newest: last }, events);
+        }
+        finder.finish()
+    }
+
     fn insert(&mut self, added: TimeBucket) {
-        let bucket = self.buckets.entry(added.last.0 >> self.shift).or_insert(added);
-        *bucket = TimeBucket { first: bucket.first.min(added.first), last: bucket.last.max(added.last) };
+        let bucket = self.buckets.entry(added.last.0 >> self.shift).or_insert(TimeBucket { events: 0, ..added });
+        bucket.first = bucket.first.min(added.first);
+        bucket.last = bucket.last.max(added.last);
+        bucket.events += added.events;
     }
 
     fn enforce_bucket_limit(&mut self) {

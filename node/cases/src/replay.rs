@@ -238,8 +238,8 @@ impl<'c> CaseReplay<'c> {
 struct SingleQuery<'e>(&'e mut EntityReadings);
 
 impl QueryHandler for SingleQuery<'_> {
-    fn request_values(&self, _: &[u32]) -> Vec<TypedRequestColumns> {
-        vec![self.0.sent.clone()]
+    fn request_values(&self, _: &[u32]) -> TypedRequestColumns {
+        self.0.sent.clone()
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {

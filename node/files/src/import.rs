@@ -1,10 +1,9 @@
 //! Imports: events from files that replace the log of a source before a time.
 //!
 //! `featuregrid import` checks the rows (`rows`), orders them by event time on the local disk (`sort`), and packs them
-//! into files (`prepare`), while `holes` looks for missing times. A node writes these to the object store, where
-//! backfills and training sets read them (`stored`). Their format is in [`crate::event_files`].
+//! into files (`prepare`). A node writes these to the object store, where backfills and training sets read them
+//! (`stored`). Their format is in [`crate::event_files`].
 
-mod holes;
 mod prepare;
 mod record_sort;
 mod rows;

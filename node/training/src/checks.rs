@@ -214,7 +214,8 @@ impl HistoryChecks {
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));
         }
-        Ok([warnings, expired, findings.tables.prolonged_lines(), findings.tables.early_lines()].concat())
+        let tables = &findings.tables;
+        Ok([warnings, expired, tables.prolonged_lines(), tables.early_lines(), tables.unfollowed_lines()].concat())
     }
 
     /// Waits until the event history has the events of `source` before `until`, or before now, which become the rows of

@@ -6,6 +6,7 @@
 
 mod known_times;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
@@ -22,7 +23,7 @@ use crate::events::EventInput;
 use crate::progress::TrainingProgress;
 use crate::results::TrainingResults;
 use crate::spine::{Spine, SpineRow};
-use crate::{StoredPast, TrainingOptions, TrainingSet, build_with_progress, output};
+use crate::{JobPurpose, StoredPast, TrainingJob, TrainingOptions, TrainingSet, output};
 
 #[derive(Debug)]
 pub struct TrainingLabel {
@@ -116,7 +117,7 @@ impl LabelJob<'_> {
     }
 
     /// # Errors
-    /// As [`build_with_progress`], or the input has no events of a label's source.
+    /// As [`crate::build`], or the input has no events of a label's source.
     pub fn add_to(&self, set: &mut TrainingSet) -> anyhow::Result<()> {
         for label in self.labels {
             self.add(label, set).with_context(|| format!("the label `{}`", label.name))?;
@@ -146,18 +147,26 @@ impl LabelJob<'_> {
         }
 
         let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
-        let extent = SourceExtent::of(&plan, label.source, &report.partitions, history_end);
+        let extent = SourceExtent::of(&plan, label.source, &report, history_end);
+        let window = |start: Timestamp| start..start + label.window + source.allowed_lateness;
+        let first_window = window(starts.iter().copied().min().unwrap_or(Timestamp::MAX));
         let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
-        let known = KnownTimes::new(extent, self.until).with_context(no_events)?;
-        let knowledge = |start: &Timestamp| known.of(&(*start..*start + label.window + source.allowed_lateness));
-        let unknown = set.answers.add_label(name, answers, |row| knowledge(&starts[row]) == WindowKnowledge::Known);
+        let known = KnownTimes::new(&extent, self.until, &first_window).with_context(no_events)?;
+        let is_known = |row: usize| known.of(&window(starts[row])) == WindowKnowledge::Known;
+        let unknown = set.answers.add_label(name, answers, is_known);
         set.report.unknown_labels.push((name.clone(), unknown));
 
         warnings.extend(report.warnings);
-        let doubtful = starts.iter().filter(|start| knowledge(start) == WindowKnowledge::Doubtful).count();
-        if doubtful > 0 {
+        let mut silences = starts.iter().filter_map(|start| match known.of(&window(*start)) {
+            WindowKnowledge::Doubtful(silence) => Some(silence),
+            WindowKnowledge::Known | WindowKnowledge::Unfinished => None,
+        });
+        if let Some(Range { start, end }) = silences.next() {
+            let period =
+                if start == Timestamp::MIN { format!("before {end}") } else { format!("from {start} to {end}") };
             warnings.push(format!(
-                "the label `{name}` is null in {doubtful} rows whose window reaches a long silence of `{}`, before or after its import or after its newest event; if no event is missing there, confirm that with --labels-until",
+                "the label `{name}` is null in {} rows whose window reaches a long silence of `{}`, such as the time {period}; add the missing events, or confirm with --labels-until that there are none",
+                1 + silences.count(),
                 source.name
             ));
         } else if unknown > 0 && unknown == starts.len() {
@@ -192,6 +201,7 @@ impl LabelJob<'_> {
             memory: self.options.memory.saturating_sub(set.spine.bytes() + set.answers.held_bytes()),
             ..self.options.clone().for_spine(&set.spine)
         };
-        build_with_progress(plan, &[], spine, self.events, options, self.progress)
+        let Self { events, progress, .. } = *self;
+        TrainingJob { plan, earlier: &[], events, options, progress, purpose: JobPurpose::Label }.run(spine)
     }
 }

@@ -7,7 +7,8 @@
 //!
 //! A round normally has one pass. But an import of past events changes the values that are served from then on. To
 //! reproduce a spine row that was served before the import, the row is computed with an *earlier plan*, which has the
-//! imports of its time. Each earlier plan adds a pass to every round.
+//! imports of its time. Each earlier plan adds a pass to every round. So do queries that exceed their share of the
+//! memory (`query_passes`).
 //!
 //! A *read index* identifies the results of a view, a joined view, or a join with its own key.
 //!
@@ -33,6 +34,7 @@ pub mod output;
 mod parallel;
 pub mod progress;
 mod queries;
+mod query_passes;
 mod query_places;
 pub mod report;
 mod restores;
@@ -54,7 +56,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use featuregrid_actors::training::{
     EventOrder, KeyBuckets, QueryHandler, ReplayCounts, ResultBatch, TrainingHistory, TrainingMode, TrainingPart,
-    TrainingQueries, TrainingReplay,
+    TrainingReplay,
 };
 use featuregrid_files::input::{TableNotation, ZoneScope};
 use featuregrid_files::schemas::RegistryClient;
@@ -67,6 +69,7 @@ use self::events::{EventInput, EventSink, EventTotals};
 use self::joins::SpineJoins;
 use self::progress::TrainingProgress;
 use self::queries::QueryRound;
+use self::query_passes::{PassQueries, QueryPasses};
 use self::query_places::QueryPlaces;
 use self::report::{TrainingReport, TrainingTotals};
 use self::results::TrainingResults;
@@ -139,9 +142,7 @@ pub fn build_with_progress(
     progress: &TrainingProgress,
 ) -> anyhow::Result<TrainingSet> {
     let options = options.for_spine(&spine);
-    let set = TrainingJob { plan, earlier, events, options, progress, counts_all_keys: false }.run(spine)?;
-    set.answers.check().with_context(|| set.spine.path().display().to_string())?;
-    Ok(set)
+    TrainingJob { plan, earlier, events, options, progress, purpose: JobPurpose::TrainingSet }.run(spine)
 }
 
 /// Like [`build`], for `eval`: values need not fit the columns of a table, and the duplicates of all keys are counted.
@@ -153,7 +154,7 @@ pub fn evaluate(
 ) -> anyhow::Result<TrainingSet> {
     let progress = &TrainingProgress::default();
     let options = options.for_spine(&spine);
-    TrainingJob { plan, earlier: &[], events, options, progress, counts_all_keys: true }.run(spine)
+    TrainingJob { plan, earlier: &[], events, options, progress, purpose: JobPurpose::Evaluation }.run(spine)
 }
 
 struct TrainingJob<'a> {
@@ -162,18 +163,25 @@ struct TrainingJob<'a> {
     events: &'a [EventInput],
     options: TrainingOptions,
     progress: &'a TrainingProgress,
-    /// Whether the events of all keys are replayed to count their duplicates, and not only those of queried keys.
-    counts_all_keys: bool,
+    purpose: JobPurpose,
 }
 
-/// One reading of the events, for some rows of a round.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JobPurpose {
+    TrainingSet,
+    /// The events of all keys are replayed to count their duplicates, and values need not fit the columns of a table.
+    Evaluation,
+    /// The times of all events are noted, to find holes among them.
+    Label,
+}
+
+/// One reading of the events, for some queries of a round.
 struct EventPass<'a> {
     /// The number of the pass, counted over all rounds.
     number: usize,
     is_first_of_round: bool,
     plan: &'a Arc<Plan>,
-    /// Whether the spine row with this number belongs to the pass.
-    has_row: &'a dyn Fn(usize) -> bool,
+    queries: PassQueries<'a>,
 }
 
 impl TrainingJob<'_> {
@@ -181,33 +189,44 @@ impl TrainingJob<'_> {
         let memory = memory_beside(self.plan, &spine, self.options.memory)?;
         let joins = SpineJoins::new(self.plan, &spine);
         let rounds = QueryRound::all(self.plan, &spine, &joins)?;
-        if rounds.len() > 1 && self.events.iter().any(|events| events.is_pipe(self.plan)) {
+        let has_pipe = self.events.iter().any(|events| events.is_pipe(self.plan));
+        if rounds.len() > 1 && has_pipe {
             bail!("a pipe cannot be read twice, as a join with a feature in its `key` needs; save it as a file");
         }
+        // The queries of a pass get half of the memory, and leave the rest to the events.
+        let query_bytes_max = if has_pipe { usize::MAX } else { memory / 2 };
 
         let mut answers = TrainingResults::new(self.plan, &spine);
         let mut totals = TrainingTotals::default();
         let (plans, plan_of_row) = self.assign_plans(&spine);
         let mut number = 0;
         for round in &rounds {
+            let first_of_round = number;
             // Go backwards, so that the present plan comes first and the report describes its events.
             for (plan_index, plan) in plans.iter().enumerate().rev() {
                 let has_row = &|row: usize| self.earlier.is_empty() || plan_of_row[row] == plan_index;
-                let pass = EventPass { number, is_first_of_round: plan_index + 1 == plans.len(), plan, has_row };
-                let mut pass_totals = self.evaluate_pass(round, &pass, memory, &mut answers)?;
-                if self.counts_all_keys {
-                    count_duplicates_of_all_keys(&mut pass_totals.replay, &pass);
+                let mut passes = QueryPasses::new(plan, round, has_row, self.options.known, query_bytes_max);
+                while let Some(queries) = passes.next(&answers)? {
+                    let pass = EventPass { number, is_first_of_round: number == first_of_round, plan, queries };
+                    let mut pass_totals = self.evaluate_pass(round, pass, memory, &mut answers)?;
+                    if self.purpose == JobPurpose::Evaluation {
+                        count_duplicates_of_all_keys(&mut pass_totals.replay, number);
+                    }
+                    totals.add(pass_totals);
+                    number += 1;
                 }
-                totals.add(pass_totals);
-                number += 1;
             }
             answers.arrange(round.reads());
+            table_loads::flag_unfollowed_times(self.plan, round, self.options.known, &mut answers);
         }
 
         totals.summary.add_spine(self.plan, &spine);
         joins.evaluate(&mut answers)?;
         let mut report = totals.report(self.plan, self.events, self.options.known)?;
         report.warnings.extend(warnings::about_late_rows(&spine, &answers));
+        if self.purpose != JobPurpose::Evaluation {
+            answers.check().with_context(|| spine.path().display().to_string())?;
+        }
         Ok(TrainingSet { spine, answers, report, threads: self.options.threads })
     }
 
@@ -233,29 +252,16 @@ impl TrainingJob<'_> {
         (plans, plan_of_row)
     }
 
-    /// Reads the events, and evaluates the queries of a round for the rows of a pass.
+    /// Reads the events, and evaluates the queries of a pass.
     fn evaluate_pass(
         &self,
         round: &QueryRound<'_>,
-        pass: &EventPass<'_>,
+        pass: EventPass<'_>,
         memory: usize,
         answers: &mut TrainingResults,
     ) -> anyhow::Result<TrainingTotals> {
-        let EventPass { number, plan, .. } = *pass;
+        let EventPass { number, is_first_of_round, plan, queries: PassQueries { mut queries, places } } = pass;
         let Self { progress, options: TrainingOptions { known, threads, .. }, .. } = *self;
-
-        // Collect the queries. `places` records where the answer to each belongs: its spine row and its read index.
-        let mut queries = TrainingQueries::new(Arc::clone(plan), known);
-        let mut places = QueryPlaces::new(plan, round.spine);
-        let mut appender = queries.appender();
-        round.for_each(plan, answers, |query| {
-            if (pass.has_row)(query.row) {
-                appender.push(query.view, query.key, query.as_of, query.cutoff);
-                places.push(&query);
-            }
-            Ok(())
-        })?;
-        drop(appender);
         progress.evaluated.set(0);
         progress.queries.set(places.len() as u64);
 
@@ -264,8 +270,11 @@ impl TrainingJob<'_> {
         let mut clocks = queries.clocks();
         let file = Arc::new(TemporaryFile::default());
         let buckets = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks) + places.bytes());
-        let filter = (!self.counts_all_keys).then(|| queries.filter());
-        let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, buckets);
+        let filter = (self.purpose != JobPurpose::Evaluation).then(|| queries.filter());
+        let mut history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, buckets);
+        if self.purpose == JobPurpose::Label {
+            history.note_all_times();
+        }
 
         // Find the event files that the queries need, and the looked-up values for the events of derived sources.
         let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
@@ -298,7 +307,7 @@ impl TrainingJob<'_> {
         let handlers = std::iter::repeat_with(|| SpineQueries { plan, places: &places, results, progress });
         let counts = replay(&TrainingReplay::new(&queries, &rows, threads), threads, handlers)?;
 
-        if pass.is_first_of_round {
+        if is_first_of_round {
             summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
         }
         Ok(TrainingTotals {
@@ -312,8 +321,8 @@ impl TrainingJob<'_> {
 
 /// Extends `duplicates`, which counts only the queried keys, to all keys. Every pass finds the same total, so only the
 /// first pass reports that total.
-fn count_duplicates_of_all_keys(counts: &mut ReplayCounts, pass: &EventPass<'_>) {
-    counts.duplicates = if pass.number == 0 { counts.duplicates + counts.other_duplicates } else { 0 };
+fn count_duplicates_of_all_keys(counts: &mut ReplayCounts, pass: usize) {
+    counts.duplicates = if pass == 0 { counts.duplicates + counts.other_duplicates } else { 0 };
 }
 
 /// The part of `memory` that remains after the spine and its values. Fails if nothing remains.
@@ -352,7 +361,7 @@ struct SpineQueries<'a, 'r> {
 }
 
 impl QueryHandler for SpineQueries<'_, '_> {
-    fn request_values(&self, queries: &[u32]) -> Vec<TypedRequestColumns> {
+    fn request_values(&self, queries: &[u32]) -> TypedRequestColumns {
         self.places.request_values(queries)
     }
 

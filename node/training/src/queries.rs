@@ -11,7 +11,6 @@ use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
-use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::joins::{KeyedJoin, SpineJoins};
@@ -28,8 +27,6 @@ pub(crate) struct SpineQuery<'a> {
     pub(crate) as_of: Timestamp,
     /// Which events the row may see.
     pub(crate) cutoff: &'a VisibilityCutoff,
-    /// The row's request values, for on-demand features.
-    pub(crate) sent: TypedRequestColumns,
 }
 
 /// The reads of one round, whose keys are all known before the round reads the events.
@@ -55,6 +52,11 @@ impl<'a> QueryRound<'a> {
         self.direct.iter().map(|(view, _)| *view).chain(self.keyed.iter().map(|join| join.read))
     }
 
+    /// The number of queries if every row has every read.
+    pub(crate) fn queries_max(&self) -> usize {
+        self.spine.rows.len() * self.reads().count()
+    }
+
     /// Visits a query for each row and each read for which the row has a key. `results` come from the earlier rounds.
     pub(crate) fn for_each(
         &self,
@@ -69,8 +71,7 @@ impl<'a> QueryRound<'a> {
                 let Some((as_of, cutoff)) = row.query(read) else { return Ok(()) };
                 let related = self.spine.cutoff_in_related_source(number, plan.views[view].source);
                 let cutoff = related.as_ref().unwrap_or(cutoff);
-                let sent = self.spine.request_values(plan, read, number)?;
-                visit(SpineQuery { row: number, read, view, key, as_of, cutoff, sent })
+                visit(SpineQuery { row: number, read, view, key, as_of, cutoff })
             };
 
             for (view, columns) in self.direct.iter().filter(|(view, _)| row.query(*view).is_some()) {

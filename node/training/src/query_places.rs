@@ -1,76 +1,110 @@
 //! Remembers the spine row and the read index of each query of a pass, and supplies its request values to the replay.
 
-use featuregrid_protocol::plan::{FieldKind, Plan};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::{TypedRequestColumns, TypedRequestValue};
 
-use crate::queries::SpineQuery;
-use crate::spine::Spine;
+use crate::queries::QueryRound;
+use crate::spine::{SmallValues, Spine};
 
 pub(crate) struct QueryPlaces<'a> {
     plan: &'a Plan,
     spine: &'a Spine,
-    places: Vec<(u32, u16)>,
-    has_request_values: bool,
-    /// The index in `values` at which those of each query begin. Empty without request values.
-    starts: Vec<usize>,
-    /// The converted values of the reads that declare only small ones. Texts and lists are converted again when they
-    /// are needed, because a copy would double their memory.
-    values: Vec<TypedRequestValue>,
+    places: Vec<QueryPlace>,
+    /// By read index.
+    reads: Vec<ReadValues<'a>>,
+    stored_values: usize,
+}
+
+#[derive(Clone, Copy)]
+struct QueryPlace {
+    row: u32,
+    read: u16,
+    /// The number of the query among those of its read, if that stores its values.
+    number: u32,
+}
+
+/// The request values of the queries of one read.
+enum ReadValues<'a> {
+    Undeclared,
+    /// The converted values, query by query.
+    Stored(SmallValues<'a>, Vec<TypedRequestValue>),
+    /// Texts and lists are converted again when they are needed, because a copy would double their memory.
+    Large,
 }
 
 impl<'a> QueryPlaces<'a> {
-    pub(crate) fn new(plan: &'a Plan, spine: &'a Spine) -> Self {
-        let has_request_values = spine.reads(plan).into_values().any(|view| !plan.views[view].request.is_empty());
-        Self { plan, spine, places: Vec::new(), has_request_values, starts: Vec::new(), values: Vec::new() }
-    }
+    pub(crate) fn new(plan: &'a Plan, round: &QueryRound<'a>) -> Self {
+        let spine = round.spine;
+        let values_of = |read: usize| match spine.small_values(plan, read) {
+            Some(values) if values.count() == 0 => ReadValues::Undeclared,
+            Some(values) => {
+                let stored = Vec::with_capacity(spine.rows.len() * values.count());
+                ReadValues::Stored(values, stored)
+            }
+            None => ReadValues::Large,
+        };
 
-    pub(crate) fn push(&mut self, query: &SpineQuery<'_>) {
-        self.places.push((query.row as u32, query.read as u16));
-        if self.has_request_values {
-            self.starts.push(self.values.len());
-            let count = self.kept_values(query.read).unwrap_or(0);
-            self.values.extend((0..count).map(|at| query.sent.row(0).get(at).clone()));
+        let mut reads = Vec::new();
+        for read in round.reads() {
+            reads.resize_with(reads.len().max(read + 1), || ReadValues::Undeclared);
+            reads[read] = values_of(read);
         }
+        Self { plan, spine, places: Vec::with_capacity(round.queries_max()), reads, stored_values: 0 }
     }
 
-    /// The number of request values of a read index, or `None` if they are not kept.
-    fn kept_values(&self, read: usize) -> Option<usize> {
-        let declared = self.plan.reads().readable(read).request();
-        let is_large = |kind| matches!(kind, FieldKind::Text | FieldKind::List(_) | FieldKind::Vector(_));
-        declared.iter().all(|value| !is_large(value.kind)).then_some(declared.len())
+    /// # Errors
+    /// A request value of the row is invalid.
+    pub(crate) fn push(&mut self, row: usize, read: usize) -> anyhow::Result<()> {
+        let mut number = 0;
+        match &mut self.reads[read] {
+            ReadValues::Undeclared => {}
+            ReadValues::Stored(values, stored) => {
+                number = (stored.len() / values.count()) as u32;
+                values.append(row, stored)?;
+                self.stored_values += values.count();
+            }
+            ReadValues::Large => drop(self.spine.request_values(self.plan, read, row)?),
+        }
+        self.places.push(QueryPlace { row: row as u32, read: read as u16, number });
+        Ok(())
     }
 
     pub(crate) fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// The memory of the request values.
     pub(crate) fn bytes(&self) -> usize {
-        size_of_val(&*self.starts) + size_of_val(&*self.values)
+        size_of_val(&*self.places) + self.stored_values * size_of::<TypedRequestValue>()
     }
 
     /// The spine row and the read index of a query.
     pub(crate) fn get(&self, query: usize) -> (usize, usize) {
-        let (row, read) = self.places[query];
+        let QueryPlace { row, read, .. } = self.places[query];
         (row as usize, read.into())
     }
 
-    pub(crate) fn request_values(&self, queries: &[u32]) -> Vec<TypedRequestColumns> {
-        if !self.has_request_values {
-            return Vec::new();
+    pub(crate) fn request_values(&self, queries: &[u32]) -> TypedRequestColumns {
+        if self.reads.iter().all(|values| matches!(values, ReadValues::Undeclared)) {
+            return TypedRequestColumns::default();
         }
 
-        // Each lookup has its own loop, so that the cache misses overlap.
-        let places =
-            Vec::from_iter(queries.iter().map(|query| (self.get(*query as usize), self.starts[*query as usize])));
-        for (_, start) in &places {
-            std::hint::black_box(self.values.get(*start).map(std::mem::discriminant));
+        // The places have their own loop, so that the cache misses overlap.
+        let places = Vec::from_iter(queries.iter().map(|query| self.places[*query as usize]));
+        let mut columns = TypedRequestColumns::default();
+        for (at, QueryPlace { row, read, number }) in places.into_iter().enumerate() {
+            match &self.reads[usize::from(read)] {
+                ReadValues::Undeclared => {}
+                ReadValues::Stored(values, stored) => {
+                    let own = &stored[number as usize * values.count()..][..values.count()];
+                    columns.set_row(at, queries.len(), own.iter().cloned());
+                }
+                ReadValues::Large => {
+                    // Cannot fail: `push` has validated the values.
+                    let converted = self.spine.request_values(self.plan, read.into(), row as usize).unwrap_or_default();
+                    columns.set_row(at, queries.len(), converted.into_first_row());
+                }
+            }
         }
-        let columns = places.into_iter().map(|((row, read), start)| match self.kept_values(read) {
-            Some(count) => self.values[start..start + count].iter().map(|value| vec![value.clone()]).collect(),
-            // Cannot fail: the values were validated when the query was built.
-            None => self.spine.request_values(self.plan, read, row).unwrap_or_default(),
-        });
-        columns.collect()
+        columns
     }
 }

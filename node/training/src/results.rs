@@ -277,6 +277,19 @@ impl TrainingResults {
         }
     }
 
+    /// Gives partial coverage to all results of an arranged read in some rows.
+    pub(crate) fn flag_partial(&mut self, read: usize, is_partial: impl Fn(usize) -> bool) {
+        let Some(requested) = self.views.get(&read) else { return };
+        for row in (0..self.rows).filter(|row| is_partial(*row)) {
+            for column in &mut self.columns[requested.columns.clone()] {
+                let mark = &mut column.marks[row];
+                if let Some(status) = mark.status() {
+                    *mark = StatusAndFlags::new(status, (mark.bits() | FeatureColumn::PARTIAL_COVERAGE) as u8);
+                }
+            }
+        }
+    }
+
     /// Leaves only the columns of the output, in its order.
     pub(crate) fn retain_outputs(&mut self) {
         let mut all: Vec<_> = self.columns.drain(..).map(Some).collect();

@@ -22,6 +22,7 @@ mod events;
 mod lists;
 mod load;
 mod missing_values;
+mod request_values;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -39,8 +40,8 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
+pub(crate) use request_values::SmallValues;
 use serde_json::Value as Json;
 pub use tokens::ServedView;
 
@@ -457,25 +458,6 @@ impl Spine {
             );
         }
         Ok(keyed)
-    }
-
-    /// The request values of a row for a read index, from the columns with the declared names.
-    pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
-        let value_of = |name: &str| {
-            let cell = self.request_cell(read, self.column(name)?, row);
-            Some(request::of_key(plan, plan.reads().readable(read), name, cell.into()))
-        };
-        let as_written = request::of_row(plan, read, value_of).with_context(|| self.location(row))?;
-        let Some(zone) = self.zone.as_deref() else { return Ok(as_written) };
-        if self.local_times.is_empty() {
-            return Ok(as_written);
-        }
-
-        let values = plan.reads().readable(read).request().iter().enumerate().map(|(at, declared)| {
-            let value = as_written.row(0).get(at).clone();
-            if self.local_times.contains(declared) { cells::in_zone(value, zone) } else { value }
-        });
-        Ok(TypedRequestColumns::of_one(values.collect()))
     }
 
     /// Whether the zone of the command applies to a time of the spine.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use featuregrid_actors::training::{HistoryFacts, QueryResult, ReplayCounts, TrainingMode, ViewEvents};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{MissingPolicy, Plan, ReadableView, ViewPlan};
+use featuregrid_protocol::time::holes::{EVENTS_FOR_GAP_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::ValueStatus;
 use serde::{Deserialize, Serialize};
@@ -21,13 +22,6 @@ use serde::{Deserialize, Serialize};
 use crate::results::TrainingResults;
 use crate::spine::Spine;
 use crate::warnings;
-
-/// If spine rows lie further than this after the last event of a source, its files probably end too early.
-const QUIET_MAX: Span = Span::seconds(3600);
-/// A source with sparse events may be quiet for this many of its mean gaps.
-const QUIET_GAPS_MAX: i64 = 20;
-/// The mean gap of fewer records says too little about a source.
-const RECORDS_FOR_GAP_MIN: u64 = 100;
 
 /// The oldest and the newest time.
 pub type TimeRange = (Timestamp, Timestamp);
@@ -84,7 +78,7 @@ struct ReadCounts {
     before_first_applied: usize,
     /// The rows that precede the topic's first `applied_at`, although the topic may have events from before their time.
     before_topic: usize,
-    /// The rows that lie more than [`QUIET_MAX`] after the last event of the source.
+    /// The rows that lie long after the last event of the source.
     after_events: usize,
     just_after_event: usize,
     sample_key: Option<Vec<String>>,
@@ -311,12 +305,8 @@ fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestam
 fn usual_silence(plan: &Plan, view: usize, facts: &HistoryFacts) -> Span {
     let partitions = facts.partitions.iter().filter(|(id, _)| id.source() == plan.views[view].source);
     let records: u64 = partitions.filter_map(|(_, span)| Some(span.end.next - span.first?.0)).sum();
-    match facts.views.get(view).and_then(|events| events.times) {
-        Some((oldest, newest)) if records >= RECORDS_FOR_GAP_MIN => {
-            Span((newest - oldest).0 / records as i64 * QUIET_GAPS_MAX).max(QUIET_MAX)
-        }
-        _ => QUIET_MAX,
-    }
+    let times = facts.views.get(view).and_then(|events| events.times).filter(|_| records >= EVENTS_FOR_GAP_MIN);
+    longest_pause(times.map_or(Span(0), |(oldest, newest)| Span((newest - oldest).0 / records as i64)))
 }
 
 fn first_applied(view: &ViewPlan, mode: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {

@@ -1,7 +1,8 @@
 //! Finds the rows of a spine (the requested keys and times) that are older than the stored history of a table.
 //!
 //! A table's history begins when a cluster first loads it, and omits rows that had already expired. The cursor of the
-//! table's loader records both times. Values for earlier spine rows may be wrong, so these rows are counted.
+//! table's loader records both times. Values for earlier spine rows may be wrong, so these rows are counted. So
+//! are the rows from times in which the loader may have missed changes, which are also flagged.
 //!
 //! A source with `row_key`, whose records replace each other, is loaded like a table. A table is *undated* if its rows
 //! have no timestamps.
@@ -17,9 +18,11 @@ use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::{KnownVersions, Plan};
 use featuregrid_protocol::table_log::SegmentHead;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{TimePeriods, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::queries::QueryRound;
+use crate::results::TrainingResults;
 use crate::spine::Spine;
 
 /// The head of each table's last segment, with its loader's cursor, by its source id in the training set's plan.
@@ -115,7 +118,7 @@ impl TableLoads {
         Ok(findings)
     }
 
-    /// Counts the spine rows for each of the three ways in which a table's history can begin too late for them.
+    /// Counts the spine rows for each way in which a table's history can lack the versions that they need.
     pub(crate) fn find(&self, plan: &Plan, spine: &Spine, mode: TrainingMode) -> TableFindings {
         let mut findings = TableFindings::default();
         for (id, SegmentHead { cursor, .. }) in &self.0 {
@@ -150,6 +153,13 @@ impl TableLoads {
             {
                 findings.early.insert((source.name.clone(), known.first_load), rows);
             }
+
+            let gaps = cursor.ledger.topic.unfollowed;
+            if let Some(last) = gaps.last()
+                && let Some(rows) = count_rows(plan, spine, *id, |at, cutoff| is_unfollowed(&gaps, mode, at, cutoff))
+            {
+                findings.unfollowed.insert((source.name.clone(), last.newest), rows);
+            }
         }
         findings
     }
@@ -164,6 +174,8 @@ pub(crate) struct TableFindings {
     prolonged: BTreeMap<(String, Timestamp), usize>,
     /// Spine rows from before the first load of an undated table, which has only later values for them.
     early: BTreeMap<(String, Timestamp), usize>,
+    /// Spine rows from times in which the loader may have missed changes.
+    unfollowed: BTreeMap<(String, Timestamp), usize>,
     pub(crate) unversioned: UnversionedRows,
 }
 
@@ -199,6 +211,7 @@ impl TableFindings {
             (&mut self.expired, other.expired),
             (&mut self.prolonged, other.prolonged),
             (&mut self.early, other.early),
+            (&mut self.unfollowed, other.unfollowed),
             (&mut self.unversioned.0, other.unversioned.0),
         ] {
             for (table, rows) in other {
@@ -226,6 +239,40 @@ impl TableFindings {
             format!("{rows} rows are from before the first load of `{name}` at {time}, and have at best its values of that time")
         });
         lines.collect()
+    }
+
+    pub(crate) fn unfollowed_lines(&self) -> Vec<String> {
+        let lines = self.unfollowed.iter().map(|((name, until), rows)| {
+            format!("{rows} rows up to {until} are from times in which the loader of `{name}` may have missed changes, so their values have partial_coverage; leave them out, or add a complete export as --events {name}=PATH")
+        });
+        lines.collect()
+    }
+}
+
+/// Whether a query needs row versions from one of the `gaps`. A token reproduces a served read, which needs none.
+fn is_unfollowed(gaps: &TimePeriods, mode: TrainingMode, as_of: Timestamp, cutoff: &VisibilityCutoff) -> bool {
+    match mode {
+        TrainingMode::AsKnown => cutoff.known_at().is_some_and(|known| gaps.contains(as_of.min(known))),
+        TrainingMode::AsHappened => gaps.contains(as_of),
+    }
+}
+
+/// Gives partial coverage to the arranged results of a round in the rows for which a loader may have missed changes.
+pub(crate) fn flag_unfollowed_times(
+    plan: &Plan,
+    round: &QueryRound<'_>,
+    mode: TrainingMode,
+    results: &mut TrainingResults,
+) {
+    let views = round.spine.reads(plan);
+    for read in round.reads() {
+        let known = plan.source_of(&plan.views[views[&read]]).past.known_versions;
+        if let Some(KnownVersions { gaps, .. }) = known.filter(|known| known.gaps.last().is_some()) {
+            let query = |row: usize| round.spine.rows[row].query(read);
+            results.flag_partial(read, |row| {
+                query(row).is_some_and(|(at, cutoff)| is_unfollowed(&gaps, mode, at, cutoff))
+            });
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 """Spines that are made from events equal what pushes return, and labels equal those of DuckDB."""
 
 import random
+from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, Literal, cast
@@ -158,6 +159,31 @@ def test_label_is_null_in_a_long_silence_after_an_import(has_later_event: bool) 
             assert values(fg.training_set(grid, grid.store, **options), ["next"]) == expected
         confirmed = fg.training_set(grid, grid.store, labels_until=start + timedelta(hours=3), **options)
     assert {"next": None} in expected and confirmed["next"].notna().all()
+
+
+@pytest.mark.parametrize("origin", ["frames", "imports", "topic"])
+def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
+    start = datetime.now(timezone.utc) - timedelta(days=4)
+    before, after = payments(200, start=start), payments(200, seed=2, start=start + timedelta(days=3))
+    paid = pd.concat([before, after.assign(id="later " + after.id)], ignore_index=True)
+    options: dict[str, Any] = {"spine_from": "payments", "features": ["sales"], "labels": {"next": "spend:recent"}}
+    with ExitStack() as stack:
+        inputs: tuple[Any, Any] = (DEFINITIONS, paid)
+        if origin != "frames":
+            grid = stack.enter_context(fg.LocalNode(DEFINITIONS, timeout=PATIENCE))
+            inputs = (grid, grid.store)
+            options |= {"until": after.ts[100].to_pydatetime(), "wait": PATIENCE, "known": "as-happened"}
+        if origin == "imports":
+            with pytest.warns(fg.DataWarning, match="no event between"):
+                grid.import_events("payments", paid, complete=True)
+        elif origin == "topic":
+            grid.push_many("payments", values(paid, list(paid)))
+        with pytest.warns(fg.DataWarning, match=f"reaches a long silence.*from {before.ts.max():%Y-%m-%dT%H:%M}"):
+            labels = fg.training_set(*inputs, **options)["next"]
+
+    # The window is 90 seconds long, and events may be a minute late.
+    reaches_hole = before.ts + timedelta(seconds=150) >= before.ts.max()
+    assert labels[:200].isna().tolist() == reaches_hole.tolist() and labels[200:250].notna().all()
 
 
 def test_frame_becomes_a_labelled_training_set_in_one_call() -> None:

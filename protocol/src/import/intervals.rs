@@ -28,11 +28,8 @@ use super::{ImportId, SourceImport};
 use crate::ids::{Offset, PartitionId, SourceId};
 use crate::position::{ActivationPoint, OffsetVector};
 use crate::shared::SharedList;
+use crate::time::holes::HOLE_MIN;
 use crate::time::{Span, Timestamp};
-
-/// The shortest time without events that is treated as missing data. A shorter one is an ordinary pause, such as a
-/// night.
-pub const HOLE_MIN: Span = Span::seconds(86_400);
 
 /// All imported events of a source, in at least one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

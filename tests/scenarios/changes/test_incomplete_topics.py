@@ -8,7 +8,7 @@ from confluent_kafka import Producer, TopicPartition
 from derived_shop import client_of, listing, now
 from kafka_topics import Topic
 from priced_payments import ORDERS, PRICES, PricedPayments, grow, looking_up, order, payment, price
-from servers import PATIENCE_SECONDS, WAIT, Servers, until
+from servers import PATIENCE_SECONDS, WAIT, Servers, featuregrid, json_lines, until
 
 PARTIAL = ["partial_coverage"]
 
@@ -198,10 +198,65 @@ def test_upgrade_flags_only_trimmed_topics_and_needs_no_snapshot_if_all_was_load
         shop.sync(name)
     lose_first_records(shop.prices, 0, 9)
     said = node.command("upgrade").stderr
-    assert said.count("--complete") == 1 and "have not recorded when they missed changes" in said
+    assert said.count("--complete") == 1 and "--refill" not in said
     assert (shop.read("ordered"), shop.read("prices", "item=item0")) == ((10, []), (1, PARTIAL))
     shop.sync("prices", "--complete")
     assert shop.read("prices", "item=item0") == (1, [])
+
+
+def train(shop, view, rows):
+    """The only value of each row with its flags, and the warnings."""
+    shop.write_history()
+    spine, output = shop.servers.write_lines("spine.jsonl", rows), shop.servers.path("training.jsonl")
+    flags = ["--views", view, "--spine", spine, "--known", "as-happened", "-o", output]
+    done = featuregrid("training-set", shop.file, "--events", shop.store, *flags, *WAIT)
+    rows = [(row["features"].popitem(), row.get("flags", {})) for row in json_lines(output.read_text())]
+    return [(value, flags.get(name, [])) for (name, value), flags in rows], done.stderr
+
+
+@pytest.mark.parametrize("new_price", [2, 1], ids=["changed", "changed back"])
+def test_upgrade_flags_the_time_before_a_replaced_topic(shop, kafka, new_price):
+    parts = PRICES, looking_up("prices", "price")
+    shop.prices.produce([price("tea", 1)])
+    node = shop.start(*parts, level=4)
+    shop.sync("prices")
+    node.stop()
+    shop.prices.produce([price("tea", 2)])
+    missed = now()
+    shop.payments.produce([payment(missed)])
+    shop.prices.delete()
+    shop.prices = Topic(kafka, name=shop.prices.name)
+    shop.prices.produce([price("tea", new_price)])
+    node.start().ready()
+    shop.sync("prices")
+    assert shop.found() == (1, [])
+
+    advice = node.command("upgrade").stderr
+    node.kill()
+    node.start().ready()
+    assert shop.refilled() == (1, ["inexact_input"]) and "--refill enriched" in advice
+    later = now()
+    shop.sync("prices")
+    rows, said = train(shop, "prices", [{"item": "tea", "as_of": time} for time in (missed, later)])
+    assert rows == [(1, PARTIAL), (new_price, [])]
+    assert "1 rows up to" in said and "may have missed changes" in said
+
+
+def test_upgrade_flags_nothing_in_a_topic_that_was_followed(shop):
+    shop.prices.produce([price("tea", 1)])
+    node = shop.start(PRICES, looking_up("prices", "price"), level=4)
+    shop.sync("prices")
+    node.stop()
+    shop.prices.produce([price("tea", 2)])
+    paid = now()
+    shop.payments.produce([payment(paid)])
+    node.start().ready()
+    shop.sync("prices", "--compare")
+    shop.found()
+
+    node.command("upgrade")
+    assert shop.refilled() == (2, [])
+    assert train(shop, "prices", [{"item": "tea", "as_of": paid}])[0] == [(2, [])]
 
 
 def test_row_that_a_comparison_deletes_after_a_loss_keeps_its_flag(shop):

@@ -12,10 +12,10 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportFile, ImportIndex};
 use featuregrid_protocol::limits::IMPORT_FILE_BYTES;
 use featuregrid_protocol::plan::{Plan, SourceKind};
+use featuregrid_protocol::time::holes::{HOLE_MIN, HoleFinder};
 use featuregrid_protocol::time::{Span, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::holes::HoleFinder;
 use super::rows::{ImportCounts, ImportOptions, NO_SPACE, RowChecker};
 use crate::chunk_file::ChunkFile;
 use crate::event_files::{SharedSchemas, SourceFiles, write_frame};
@@ -73,7 +73,7 @@ impl PreparedImport {
         let is_interval = options.from > Timestamp::MIN;
         // A *hole* is a suspiciously long time without events, and causes a warning. The stated bounds are added
         // like events, so that a hole at either end is found too.
-        let mut holes = HoleFinder::new(is_interval.then(|| options.until - options.from));
+        let mut holes = hole_finder(is_interval.then(|| options.until - options.from));
         if is_interval {
             holes.add(options.from);
         }
@@ -100,7 +100,7 @@ impl PreparedImport {
         if is_interval {
             import.warnings.extend(left_out(&import.counts, options));
         }
-        import.warnings.extend(holes.warning());
+        import.warnings.extend(hole_warning(holes));
         Ok(import)
     }
 
@@ -168,4 +168,37 @@ fn left_out(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {
     (rows > 0).then(|| format!(
         "{rows} rows do not lie from {from} to {until}, and are not imported; unless another import or the topic has them, import their time with all its files"
     ))
+}
+
+/// `interval` is the length of the imported period, if bounded. In a short period such as one day, half of it already
+/// counts as a hole, because that is how a truncated file looks.
+fn hole_finder(interval: Option<Span>) -> HoleFinder {
+    HoleFinder::new(interval.map_or(HOLE_MIN, |interval| Span(interval.0 / 2).min(HOLE_MIN)))
+}
+
+fn hole_warning(finder: HoleFinder) -> Option<String> {
+    let holes = finder.finish().holes;
+    let (longest, shorter) = holes.split_first()?;
+    let others = if shorter.is_empty() { String::new() } else { format!(", and in {} shorter holes", shorter.len()) };
+    Some(format!(
+        "the files have no event between {} and {}{others}; if the source had some, values are too low until you import them with --from and --until",
+        longest.start, longest.end
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn daily_file_that_ends_in_the_morning_has_a_hole() {
+        let warning = |last_minute: i64| {
+            let mut finder = hole_finder(Some(HOLE_MIN));
+            (0..last_minute).chain([24 * 60]).for_each(|minute| finder.add(Timestamp(minute * 60_000_000)));
+            hole_warning(finder)
+        };
+        let found = warning(5 * 60).unwrap();
+        assert!(found.contains("between 1970-01-01T04:59:00Z and 1970-01-02T00:00:00Z;"), "{found}");
+        assert_eq!(warning(18 * 60), None);
+    }
 }

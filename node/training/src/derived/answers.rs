@@ -370,8 +370,8 @@ struct ReadHandler<'a> {
 }
 
 impl QueryHandler for ReadHandler<'_> {
-    fn request_values(&self, queries: &[u32]) -> Vec<TypedRequestColumns> {
-        queries.iter().map(|query| self.reads[*query as usize].sent.clone()).collect()
+    fn request_values(&self, queries: &[u32]) -> TypedRequestColumns {
+        TypedRequestColumns::of_each(queries.iter().map(|query| &self.reads[*query as usize].sent))
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {

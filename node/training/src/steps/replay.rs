@@ -64,8 +64,8 @@ impl Drop for ShareHandler<'_> {
 }
 
 impl QueryHandler for ShareHandler<'_> {
-    fn request_values(&self, queries: &[u32]) -> Vec<TypedRequestColumns> {
-        queries.iter().map(|query| self.queries[*query as usize].sent.clone()).collect()
+    fn request_values(&self, queries: &[u32]) -> TypedRequestColumns {
+        TypedRequestColumns::of_each(queries.iter().map(|query| &self.queries[*query as usize].sent))
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {

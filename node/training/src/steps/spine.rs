@@ -21,6 +21,7 @@ use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{KeyBuckets, TrainingMode, TrainingQueries, VisibilityCutoff};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -31,7 +32,7 @@ use crate::queries::{QueryRound, SpineQuery};
 use crate::report::{TrainingReport, TrainingTotals};
 use crate::results::TrainingResults;
 use crate::spine::Spine;
-use crate::{TrainingSet, memory_beside, output};
+use crate::{TrainingSet, memory_beside, output, table_loads};
 
 type QueryResults = BTreeMap<QueryId, ViewReading>;
 
@@ -50,6 +51,8 @@ impl StepTask<'_> {
         let (results, _) = results_of(inbox)?;
         let mut queries = TrainingQueries::new(Arc::clone(&self.plan), self.options.known);
         self.for_each_query(&spine, &results, |query| {
+            // An invalid request value is refused before any event is read.
+            spine.request_values(&self.plan, query.read, query.row)?;
             queries.push(query.view, query.key, query.as_of, query.cutoff);
             Ok(())
         })?;
@@ -80,8 +83,9 @@ impl StepTask<'_> {
         let mut queries = ItemSender::new("replay", StepMessage::Queries);
         let mut cutoffs = ItemSender::new("clocks", StepMessage::Cutoffs);
         let reads = self.for_each_query(&spine, &results, |query| {
-            let id = id_of(&query)?;
-            let SpineQuery { read, view, key, as_of, cutoff, sent, .. } = query;
+            let SpineQuery { row, read, view, key, as_of, cutoff } = query;
+            let sent = spine.request_values(&self.plan, read, row)?;
+            let id = id_of(&query, &sent)?;
             let bucket = buckets.of(KeyHash::of(key)) as u32;
             let source = self.plan.views[view].source;
             // The cutoff limits the events that the query sees: by a token (the next offset of each partition) or by a
@@ -170,7 +174,8 @@ impl StepTask<'_> {
             // afterwards.
             let mut found = Vec::new();
             round.for_each(&self.plan, &answers, |query| {
-                let reading = results.get(&id_of(&query)?).with_context(|| {
+                let sent = spine.request_values(&self.plan, query.read, query.row)?;
+                let reading = results.get(&id_of(&query, &sent)?).with_context(|| {
                     format!("{}: the row was not there when its values were computed; save the spine, so that it cannot change", spine.location(query.row))
                 })?;
                 found.push((query.row, query.read, reading));
@@ -181,6 +186,7 @@ impl StepTask<'_> {
                 answers.put(row, read, &reading.readings, reading.edge);
             }
             answers.arrange(round.reads());
+            table_loads::flag_unfollowed_times(&self.plan, round, self.options.known, &mut answers);
         }
         Ok(answers)
     }
@@ -199,6 +205,7 @@ fn results_of(inbox: StepInbox) -> anyhow::Result<(QueryResults, Vec<StepMessage
     Ok((results, others))
 }
 
-fn id_of(SpineQuery { read, key, as_of, cutoff, sent, .. }: &SpineQuery<'_>) -> anyhow::Result<QueryId> {
+fn id_of(query: &SpineQuery<'_>, sent: &TypedRequestColumns) -> anyhow::Result<QueryId> {
+    let SpineQuery { read, key, as_of, cutoff, .. } = query;
     Ok(xxh3_128(&codec::encode_unbounded(&(read, key, as_of, cutoff, sent), "query")?))
 }

@@ -4,6 +4,9 @@ use featuregrid_actors::training::TrainingMode::{AsHappened, AsKnown};
 use serde_json::json;
 
 use super::rig::{TrainingRig, at, payment, row, values};
+use crate::build_with_progress;
+use crate::progress::TrainingProgress;
+use crate::results::TrainingResults;
 use crate::spine::SpineTooLarge;
 
 #[test]
@@ -28,6 +31,23 @@ fn values_depend_on_neither_memory_nor_threads() {
             assert_eq!(set.report.spilled_bytes > 0, memory < usize::MAX, "{:?}", rig.options);
         }
     }
+}
+
+#[test]
+fn queries_that_exceed_their_memory_take_several_passes() {
+    let user = |number: u64| format!("u{}", number % 500);
+    let record = |number: u64| json!({"offset": number, "applied_at": at("12:00:11"), "payload": payment(&user(number), number, "12:00:10")});
+    let mut rig = TrainingRig::new(AsKnown);
+    rig.set_events(&Vec::from_iter((0..500).map(record)));
+    let rows = Vec::from_iter((0..20_000).map(|number| row(&user(number), "12:01:00")));
+    let spine = rig.spine(&rows).unwrap();
+    rig.options.memory = spine.bytes() + TrainingResults::bytes(&rig.plan, &spine) + (600 << 10);
+
+    let progress = TrainingProgress::default();
+    let set = build_with_progress(&rig.plan, &[], spine, &rig.inputs(), rig.options.clone(), &progress).unwrap();
+    assert_eq!(values(&set, "spend"), Vec::from_iter((0..20_000).map(|number| (number % 500).to_string())));
+    assert!(progress.queries.get() < 10_000, "the last pass has {} queries", progress.queries.get());
+    assert_eq!((set.report.counters.records, set.report.applied), (500, 500));
 }
 
 #[test]

@@ -96,8 +96,11 @@ impl TrainingRig {
     }
 
     pub(super) fn build(&self, spine: Spine) -> anyhow::Result<TrainingSet> {
-        let events = EventInput::File(self.path("events.jsonl").display().to_string());
-        build(&self.plan, spine, &[events], self.options.clone())
+        build(&self.plan, spine, &self.inputs(), self.options.clone())
+    }
+
+    pub(super) fn inputs(&self) -> [EventInput; 1] {
+        [EventInput::File(self.path("events.jsonl").display().to_string())]
     }
 
     pub(super) fn train(&self, rows: &[Json]) -> TrainingSet {

@@ -69,8 +69,8 @@ pub struct HistoryFacts {
     pub(super) newest_missing: BTreeMap<SourceId, Timestamp>,
     /// The event times of the partitions that have event ids and are treated as sorted by time.
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
-    /// The times of all events of each source, if [`super::TrainingHistory::note_all_times`] was called.
-    pub event_times: BTreeMap<SourceId, EventTimeline>,
+    /// The times of all events of each partition, if [`super::TrainingHistory::note_all_times`] was called.
+    pub event_times: BTreeMap<PartitionId, EventTimeline>,
 }
 
 impl HistoryFacts {
@@ -115,8 +115,8 @@ impl HistoryFacts {
             self.timelines.entry(*partition).or_default().merge(times);
         }
         // Only whole passes collect these. They all read to the end, so the one with the most events includes the others.
-        for (source, times) in later.event_times {
-            let longest = self.event_times.entry(source).or_default();
+        for (partition, times) in later.event_times {
+            let longest = self.event_times.entry(partition).or_default();
             if times.events() > longest.events() {
                 *longest = times;
             }

@@ -652,13 +652,7 @@ impl TrainingHistory {
             *facts.counters.entry(id.source()).or_default() += &counters;
             facts.rounding.entry(id.source()).or_default().add(&partition.decoder.take_rounding());
             facts.partitions.insert(id, partition.span);
-            if let Some(mut times) = partition.all_times {
-                // A hole may begin before the records that were read.
-                if partition.span.start.max > Timestamp::MIN {
-                    times.add(partition.span.start.max, 0);
-                }
-                facts.event_times.entry(id.source()).or_default().merge(&times);
-            }
+            facts.event_times.extend(partition.all_times.map(|times| (id, times)));
             if partition.timeline != EventTimeline::default() {
                 facts.timelines.insert(id, partition.timeline);
             }

@@ -38,7 +38,7 @@ impl EventTimeline {
         self.enforce_bucket_limit();
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         // Each bucket of `other` must fit into one bucket of `self`.
         while self.shift < other.shift {
             self.double_width();
@@ -62,7 +62,8 @@ impl EventTimeline {
         }
     }
 
-    pub(super) fn events(&self) -> u64 {
+    #[must_use]
+    pub fn events(&self) -> u64 {
         self.buckets.values().map(|bucket| bucket.events).sum()
     }
 

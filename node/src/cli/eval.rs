@@ -70,8 +70,8 @@ pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
         // `added` describes the feature columns that are added to the spine.
         spine.added.has_full_names = arguments.files.full_names;
 
-        let labels =
-            LabelJob { labels, until: arguments.rows.labels_until(&options)?, events, options: &options, progress };
+        let until = arguments.rows.labels_until(&options)?;
+        let labels = LabelJob { labels, until, events, checks: HistoryChecks::default(), options: &options, progress };
         labels.check(&plan, &spine)?;
         let mut set = evaluate(&plan, spine, events, options.clone())?;
         labels.add_to(&mut set)?;

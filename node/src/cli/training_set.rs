@@ -147,7 +147,8 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
             None => arguments.read_event_spine(&plan, &events, &mut options, &progress, output)?,
         };
         let until = arguments.rows.labels_until(&options)?;
-        let labels = LabelJob { labels, until, events: &events, options: &options, progress: &progress };
+        let checks = arguments.checks();
+        let labels = LabelJob { labels, until, events: &events, checks, options: &options, progress: &progress };
         labels.check(&plan, &rows)?;
 
         // Check that the event history covers the spine. `judge` fails or warns, according to --incomplete.

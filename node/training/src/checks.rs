@@ -230,28 +230,37 @@ impl HistoryChecks {
         source: SourceId,
         until: Option<Timestamp>,
     ) -> anyhow::Result<Option<String>> {
+        let needed = until.unwrap_or_else(clock::wall);
+        let end = self.await_history(plan, events, source, needed)?;
+        let Some(end) = end.filter(|end| *end < needed && until.is_some()) else { return Ok(None) };
+
+        let known = if end == Timestamp::MIN { String::new() } else { format!(", only until {end}") };
+        let name = &plan.sources[source].name;
+        let problem = format!("the event history of `{name}` is not complete until {needed}{known}");
+        if self.incomplete == IncompletePolicy::Refuse {
+            bail!("{problem}; choose an earlier --until, or use --wait 10m or --incomplete allow");
+        }
+        Ok(Some(format!("{problem}, so later events may have no row")))
+    }
+
+    /// Returns the [`history_end`] of `source`, as soon as it has reached `needed` or the time to wait is over.
+    pub(crate) fn await_history(
+        &self,
+        plan: &Plan,
+        events: &[EventInput],
+        source: SourceId,
+        needed: Timestamp,
+    ) -> anyhow::Result<Option<Timestamp>> {
         let begin = Instant::now();
         let mut backoff = CHECKS.backoff();
-        let needed = until.unwrap_or_else(clock::wall);
-        while let Some(end) = history_end(plan, events, source)?.filter(|end| *end < needed) {
+        loop {
+            let end = history_end(plan, events, source)?;
             let left = self.wait.saturating_sub(begin.elapsed());
-            if !left.is_zero() {
-                std::thread::park_timeout(backoff.next_delay().min(left));
-                continue;
+            if end.is_none_or(|end| end >= needed) || left.is_zero() {
+                return Ok(end);
             }
-            if until.is_none() {
-                break;
-            }
-
-            let known = if end == Timestamp::MIN { String::new() } else { format!(", only until {end}") };
-            let name = &plan.sources[source].name;
-            let problem = format!("the event history of `{name}` is not complete until {needed}{known}");
-            if self.incomplete == IncompletePolicy::Refuse {
-                bail!("{problem}; choose an earlier --until, or use --wait 10m or --incomplete allow");
-            }
-            return Ok(Some(format!("{problem}, so later events may have no row")));
+            std::thread::park_timeout(backoff.next_delay().min(left));
         }
-        Ok(None)
     }
 
     fn wait_for(&self, mut check: CompletenessCheck<'_>, spine: &Spine) -> anyhow::Result<IncompleteRows> {

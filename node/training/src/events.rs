@@ -30,7 +30,7 @@ use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 
-pub(crate) use self::groups::{FileGroup, list, list_unfilled};
+pub(crate) use self::groups::{FileGroup, list, list_unfilled, newest_unread};
 pub use self::records::{AppendableRecord, read_records};
 pub(crate) use self::sink::{EventFindings, EventSink, EventTotals, PreparedLookups};
 use crate::{TrainingOptions, parallel};

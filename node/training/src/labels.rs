@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
+use featuregrid_base::clock;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, QualifiedName, ServiceResult, Window, WindowShift};
@@ -18,7 +19,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use self::known_times::{KnownTimes, SourceExtent, WindowKnowledge};
-use crate::completeness::history_end;
+use crate::checks::HistoryChecks;
 use crate::events::EventInput;
 use crate::progress::TrainingProgress;
 use crate::results::TrainingResults;
@@ -41,6 +42,7 @@ pub struct LabelJob<'a> {
     /// The time until which the events are complete, if the user has stated it.
     pub until: Option<Timestamp>,
     pub events: &'a [EventInput],
+    pub checks: HistoryChecks,
     pub options: &'a TrainingOptions,
     pub progress: &'a TrainingProgress,
 }
@@ -128,11 +130,15 @@ impl LabelJob<'_> {
     fn add(&self, label: &TrainingLabel, set: &mut TrainingSet) -> anyhow::Result<()> {
         let name = &label.name;
         let source = &label.plan.sources[label.source];
-        // The end comes first, so that the pass reads all that it promises.
-        let history_end = history_end(&label.plan, self.events, label.source)?;
+        let starts = label.window_starts(&set.spine);
+        let window = |start: Timestamp| start..start + label.window + source.allowed_lateness;
+        let first_window = window(starts.iter().copied().min().unwrap_or(Timestamp::MAX));
+
+        // The end comes first, so that the pass reads all that it promises. Waiting helps only for a window of the past.
+        let awaited = if first_window.end < clock::wall() { first_window.end } else { Timestamp::MIN };
+        let history_end = self.checks.await_history(&label.plan, self.events, label.source, awaited)?;
         let plan = Arc::new(StoredPast::read(&label.plan, self.events)?.apply(&label.plan, self.events)?);
 
-        let starts = label.window_starts(&set.spine);
         let mut warnings = Vec::new();
         // The rows of another spine may be events too, which would then predict themselves.
         if set.spine.event_source().is_none() {
@@ -148,8 +154,6 @@ impl LabelJob<'_> {
 
         let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
         let extent = SourceExtent::of(&plan, label.source, &report, history_end);
-        let window = |start: Timestamp| start..start + label.window + source.allowed_lateness;
-        let first_window = window(starts.iter().copied().min().unwrap_or(Timestamp::MAX));
         let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
         let known = KnownTimes::new(&extent, self.until, &first_window).with_context(no_events)?;
         let is_known = |row: usize| known.of(&window(starts[row])) == WindowKnowledge::Known;
@@ -159,7 +163,7 @@ impl LabelJob<'_> {
         warnings.extend(report.warnings);
         let mut silences = starts.iter().filter_map(|start| match known.of(&window(*start)) {
             WindowKnowledge::Doubtful(silence) => Some(silence),
-            WindowKnowledge::Known | WindowKnowledge::Unfinished => None,
+            WindowKnowledge::Known | WindowKnowledge::Outside => None,
         });
         if let Some(Range { start, end }) = silences.next() {
             let period =
@@ -167,6 +171,11 @@ impl LabelJob<'_> {
             warnings.push(format!(
                 "the label `{name}` is null in {} rows whose window reaches a long silence of `{}`, such as the time {period}; add the missing events, or confirm with --labels-until that there are none",
                 1 + silences.count(),
+                source.name
+            ));
+        } else if history_end.is_some_and(|end| end < awaited) {
+            warnings.push(format!(
+                "the label `{name}` is null in all rows, because the event history of `{}` does not reach the end of any window yet; use --wait 10m",
                 source.name
             ));
         } else if unknown > 0 && unknown == starts.len() {

@@ -295,7 +295,13 @@ impl TrainingJob<'_> {
 
         // `facts` describes the input, such as its partitions and its missing events. Fail if a query refers to a
         // partition that was not read, and then complete the queries with their clocks and these facts.
-        let (rows, event_totals) = sink.finish()?;
+        let (rows, mut event_totals) = sink.finish()?;
+        if self.purpose == JobPurpose::Label {
+            // A hole may begin before the events that were read.
+            for (partition, time) in events::newest_unread(plan, self.events, queries.scope(), &groups)? {
+                event_totals.facts.event_times.entry(partition).or_default().add(time, 0);
+            }
+        }
         let EventTotals { facts, .. } = &event_totals;
         queries.scope().check(plan, facts)?;
         queries.resolve(clocks.finish(), facts);

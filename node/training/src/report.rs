@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::bail;
 use featuregrid_actors::training::{EventTimeline, PartitionSpan, ReplayCounts, TrainingMode};
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use serde::{Deserialize, Serialize};
@@ -34,8 +34,8 @@ pub struct TrainingReport {
     pub unknown_labels: Vec<(String, usize)>,
     /// The records that were read of each partition.
     pub(crate) partitions: BTreeMap<PartitionId, PartitionSpan>,
-    /// For a label, the times of the events that were read of each source.
-    pub(crate) event_times: BTreeMap<SourceId, EventTimeline>,
+    /// For a label, the times of the events that were read of each partition.
+    pub(crate) event_times: BTreeMap<PartitionId, EventTimeline>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

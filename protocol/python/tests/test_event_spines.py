@@ -1,5 +1,6 @@
 """Spines that are made from events equal what pushes return, and labels equal those of DuckDB."""
 
+import json
 import random
 from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
@@ -161,7 +162,7 @@ def test_label_is_null_in_a_long_silence_after_an_import(has_later_event: bool) 
     assert {"next": None} in expected and confirmed["next"].notna().all()
 
 
-@pytest.mark.parametrize("origin", ["frames", "imports", "topic"])
+@pytest.mark.parametrize("origin", ["frames", "imports", "two imports", "topic"])
 def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
     start = datetime.now(timezone.utc) - timedelta(days=4)
     before, after = payments(200, start=start), payments(200, seed=2, start=start + timedelta(days=3))
@@ -176,14 +177,38 @@ def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
         if origin == "imports":
             with pytest.warns(fg.DataWarning, match="no event between"):
                 grid.import_events("payments", paid, complete=True)
+        elif origin == "two imports":
+            with pytest.warns(fg.DataWarning, match="no event between"):
+                grid.import_events("payments", before, until=after.ts[0].to_pydatetime(), complete=True)
+            grid.import_events("payments", paid[200:], append=True, until=start + timedelta(days=3, hours=1))
         elif origin == "topic":
             grid.push_many("payments", values(paid, list(paid)))
         with pytest.warns(fg.DataWarning, match=f"reaches a long silence.*from {before.ts.max():%Y-%m-%dT%H:%M}"):
             labels = fg.training_set(*inputs, **options)["next"]
 
+        # The events before the hole are too old to be read for this row.
+        at_end_of_hole = pd.DataFrame({"card": [1], "as_of": [after.ts[0] - timedelta(minutes=1)]})
+        options = {name: value for name, value in options.items() if name not in ("spine_from", "until")}
+        with pytest.warns(fg.DataWarning) as caught:
+            late = fg.training_set(*inputs, at_end_of_hole, **options | {"features": ["spend:recent"], "known": "as-happened"})
+        assert late["next"].isna().all() and any("reaches a long silence" in str(it.message) for it in caught)
+
     # The window is 90 seconds long, and events may be a minute late.
     reaches_hole = before.ts + timedelta(seconds=150) >= before.ts.max()
     assert labels[:200].isna().tolist() == reaches_hole.tolist() and labels[200:250].notna().all()
+
+
+def test_label_is_null_in_a_hole_of_one_partition(tmp_path: Path) -> None:
+    def record(number: int) -> str:
+        payload = {"card": number % 2, "ts": (START + timedelta(minutes=10 * number)).isoformat()}
+        return json.dumps({"partition": number % 2, "offset": number, "payload": payload}) + "\n"
+
+    file = tmp_path / "chargebacks.jsonl"
+    file.write_text("".join(record(number) for number in range(1000) if number % 2 or not 300 < number < 600))
+    spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day, minutes=1) for day in (1, 3, 5)]})
+    with pytest.warns(fg.DataWarning, match="null in 1 rows whose window reaches a long silence"):
+        table = fg.evaluate(DEFINITIONS, {"chargebacks": file}, spine, features=["disputes"], labels=FRAUD)
+    assert values(table, ["fraud"]) == [{"fraud": 6}, {"fraud": None}, {"fraud": 6}]
 
 
 def test_frame_becomes_a_labelled_training_set_in_one_call() -> None:

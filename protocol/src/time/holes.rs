@@ -6,12 +6,16 @@ use std::ops::Range;
 
 use super::{Span, TimeRange, Timestamp};
 
-/// The shortest time without events that is treated as missing data. A shorter one is an ordinary pause, such as a
-/// night.
+/// A time of this length without events is treated as missing data. A shorter one is usually a pause, such as a night.
 pub const HOLE_MIN: Span = Span::seconds(86_400);
 /// The mean gap of fewer events says too little about a source.
 pub const EVENTS_FOR_GAP_MIN: u64 = 100;
 
+/// A shorter gap is a hole too if it exceeds the source's regular pause by this much.
+const OUTAGE_MIN: Span = Span::seconds(6 * 3600);
+/// A pause is regular if it occurs at least this often, and lasts for at least [`REGULAR_PAUSE_MIN`].
+const REGULAR_INTERVAL_MAX: Span = Span::seconds(4 * 86_400);
+const REGULAR_PAUSE_MIN: Span = Span::seconds(2 * 3600);
 /// A natural pause lasts at most this many mean gaps. Random arrivals leave no longer one.
 const MEAN_GAPS_MAX: i64 = 20;
 /// A pause of this length is natural in any source.
@@ -33,7 +37,7 @@ pub struct HoleFinder {
     length_min: Span,
     times: TimeRange,
     events: u64,
-    /// Each gap that lasts at least `length_min`, in ascending order.
+    /// Each gap that may be a hole or a regular pause, in ascending order.
     long_gaps: Vec<Range<Timestamp>>,
 }
 
@@ -48,7 +52,7 @@ pub struct FoundHoles {
 }
 
 impl HoleFinder {
-    /// A gap is never a hole if it is shorter than `length_min`.
+    /// A gap that is shorter than `length_min` is a hole only if it is much longer than the regular pauses.
     #[must_use]
     pub fn new(length_min: Span) -> Self {
         Self { length_min, times: TimeRange::default(), events: 0, long_gaps: Vec::new() }
@@ -61,7 +65,8 @@ impl HoleFinder {
 
     /// Like [`Self::add`], for several events without a hole between them.
     pub fn add_run(&mut self, run: TimeRange, events: u64) {
-        if self.events > 0 && run.oldest - self.times.newest >= self.length_min {
+        let noted_min = self.length_min.min(REGULAR_PAUSE_MIN);
+        if self.events > 0 && run.oldest - self.times.newest >= noted_min {
             self.long_gaps.push(self.times.newest..run.oldest);
         }
         self.times.extend(run);
@@ -83,9 +88,12 @@ impl HoleFinder {
             if gaps < 2 || length(gap) <= longest_pause(Span(others.0 / (gaps - 1))) {
                 break;
             }
+
+            let regular_pause = longest_first.get((others.0 / REGULAR_INTERVAL_MAX.0) as usize).map_or(Span(0), length);
+            let is_long = length(gap) >= self.length_min || length(gap).0 - regular_pause.0 >= OUTAGE_MIN.0;
             let similar = longest_first.partition_point(|other| length(other).0 >= length(gap).0 / 3);
             let is_usual = (is_sparse && similar > USUAL_PAUSES_MIN) || self.recurs_weekly(gap);
-            if !is_usual {
+            if is_long && !is_usual {
                 holes.push(gap.clone());
                 total = others;
                 gaps -= 1;
@@ -95,24 +103,36 @@ impl HoleFinder {
         FoundHoles { holes, mean_gap, times: self.times, events: self.events }
     }
 
-    /// Whether three consecutive weeks have this gap, as they have a weekend. A holiday may double its length.
+    /// Whether the two nearest weeks on one side or on both are quiet at the time of this gap, as on a weekend. One week
+    /// suffices if the events do not reach the other.
     fn recurs_weekly(&self, gap: &Range<Timestamp>) -> bool {
-        let recurs_after = |weeks: i64| {
+        let [two_before, before, after, two_after] = [-2, -1, 1, 2].map(|weeks| {
             let shift = Span(WEEK.0 * weeks);
-            let first = self.long_gaps.partition_point(|other| middle(other) < gap.start + shift);
-            let mut inside = self.long_gaps[first..].iter().take_while(|other| middle(other) <= gap.end + shift);
-            inside.any(|other| length(other).0 >= length(gap).0 / 2)
+            self.is_quiet(&(gap.start + shift..gap.end + shift))
+        });
+        let is_weekly = match (before, after) {
+            (Some(true), Some(true)) => true,
+            (Some(true), None) => two_before != Some(false),
+            (None, Some(true)) => two_after != Some(false),
+            _ => [[two_before, before], [after, two_after]].contains(&[Some(true); 2]),
         };
-        length(gap) < WEEK && [[-2, -1], [-1, 1], [1, 2]].into_iter().any(|weeks| weeks.into_iter().all(recurs_after))
+        is_weekly && length(gap) < WEEK
+    }
+
+    /// Whether one gap covers most of the period. `None` if the period is not among the events, or in a gap of weeks.
+    fn is_quiet(&self, period: &Range<Timestamp>) -> Option<bool> {
+        let first = self.long_gaps.partition_point(|gap| gap.end <= period.start);
+        let mut overlapping = self.long_gaps[first..].iter().take_while(|gap| gap.start < period.end);
+        let overlap = |gap: &Range<Timestamp>| gap.end.min(period.end) - gap.start.max(period.start);
+        match overlapping.find(|gap| overlap(gap).0 >= length(period).0 / 5 * 4) {
+            Some(covering) => (length(covering) < WEEK).then_some(true),
+            None => (self.times.contains(period.start) && self.times.contains(period.end)).then_some(false),
+        }
     }
 }
 
 fn length(gap: &Range<Timestamp>) -> Span {
     gap.end - gap.start
-}
-
-fn middle(gap: &Range<Timestamp>) -> Timestamp {
-    gap.start + Span(length(gap).0 / 2)
 }
 
 #[cfg(test)]
@@ -141,7 +161,7 @@ mod tests {
         assert!(holes([]).is_empty());
         assert!(holes([0, 9_000]).is_empty());
         assert!(holes((0..100).map(|day| day * 24 * 7)).is_empty());
-        assert!(holes((0..100).chain(120..200)).is_empty());
+        assert!(holes((0..30).chain(52..90)).is_empty());
         assert_eq!(holes((0..24).chain(48..72)), [[23, 48]]);
         assert_eq!(holes((0..20).chain(50..80).map(|day| day * 24)), [[19 * 24, 50 * 24]]);
     }
@@ -163,10 +183,20 @@ mod tests {
     }
 
     #[test]
+    fn outage_of_hours_is_a_hole_if_it_exceeds_the_regular_pause() {
+        let without = |is_quiet: fn(i64) -> bool| holes(busy(0..30).filter(move |hour| !is_quiet(*hour)));
+        assert_eq!(without(|hour| (100..105).contains(&hour)), [[99, 105]]);
+        assert!(without(|hour| (100..104).contains(&hour)).is_empty());
+        assert!(without(|hour| (100..106).contains(&hour) || hour % 24 < 5).is_empty());
+        assert_eq!(without(|hour| (100..107).contains(&hour) || hour % 24 < 5), [[95, 107]]);
+    }
+
+    #[test]
     fn weekends_are_no_holes() {
         let without = |missing: &[i64]| holes(busy((0..42).filter(|day| day % 7 < 5 && !missing.contains(day))));
         assert!(without(&[]).is_empty());
-        assert!(without(&[14]).is_empty());
+        assert!(holes(busy((0..19).filter(|day| day % 7 < 5))).is_empty());
+        assert_eq!(without(&[14]), [[12 * 24 - 1, 15 * 24]]);
         assert_eq!(without(&[16]), [[16 * 24 - 1, 17 * 24]]);
         assert_eq!(without(&[14, 15, 16, 17]), [[12 * 24 - 1, 18 * 24]]);
     }

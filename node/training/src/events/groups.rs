@@ -82,6 +82,44 @@ pub(crate) fn list(
     Ok(groups)
 }
 
+/// For each partition, the time of the newest stored event that is too old to be in any of the listed `groups`.
+pub(crate) fn newest_unread(
+    plan: &Plan,
+    inputs: &[EventInput],
+    scope: &QueryScope,
+    groups: &[FileGroup],
+) -> anyhow::Result<BTreeMap<PartitionId, Timestamp>> {
+    let mut newest = BTreeMap::new();
+    let mut note = |partition: PartitionId, time: Timestamp| {
+        let known = newest.entry(partition).or_insert(time);
+        *known = time.max(*known);
+    };
+
+    for group in groups {
+        let EventInput::History(reader) = &inputs[group.input] else { continue };
+        match &group.files {
+            GroupFiles::History(files) => {
+                files.newest_unread(reader)?.into_iter().for_each(|time| note(files.partition, time));
+            }
+            GroupFiles::Import { source, from, files, continues: false } if files.start > 0 => {
+                let (store, runtime) = reader.store();
+                let import = runtime.block_on(open_import_from(&**store, &plan.sources[*source], *from))?;
+                let skipped = import.context("the import is gone")?.index.files[files.start - 1].newest;
+                note(PartitionId::import(*source), skipped);
+            }
+            GroupFiles::Import { .. } | GroupFiles::Path | GroupFiles::Unread(_) => {}
+        }
+    }
+
+    // An interval of an import is not even opened if all its events are too old.
+    for (id, source) in plan.sources.with_ids() {
+        let Some((import, from)) = source.past.import.as_ref().zip(earliest_needed(plan, scope, id)) else { continue };
+        let unread = import.intervals().filter(|interval| interval.rows() > 0 && interval.newest < from);
+        unread.for_each(|interval| note(PartitionId::import(id), interval.newest));
+    }
+    Ok(newest)
+}
+
 /// Passes the groups of one source to `add`: first those of its import, and then those of its history. `from` is the
 /// result of `earliest_needed`.
 fn list_source(

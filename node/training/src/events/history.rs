@@ -73,6 +73,12 @@ impl HistoryGroup {
         }
     }
 
+    /// The time of the newest event in the files before this group that no group reads.
+    pub(super) fn newest_unread(&self, reader: &HistoryReader) -> anyhow::Result<Option<Timestamp>> {
+        let Some(previous) = &self.previous else { return Ok(None) };
+        Ok(Some(reader.footer(previous)?.to.max).filter(|time| *time > Timestamp::MIN))
+    }
+
     pub(super) fn read(&self, reader: &HistoryReader, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
         let Self { partition, first_offset, .. } = *self;
         let is_first_group = first_offset.is_none();

@@ -23,6 +23,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::progress::TrainingProgress;
+use crate::spine::SpineTooLarge;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventFindings {
@@ -176,9 +177,8 @@ impl<'a> EventSink<'a> {
             (self.take_advances)(partition, advances)?;
         }
         if self.history.collector.as_ref().is_some_and(|rows| rows.bytes() > self.collected_bytes_max) {
-            bail!(
-                "the rows of --spine-from do not fit into memory; divide them with --from and --until, or increase --memory"
-            );
+            let rows = "the rows of --spine-from, which --from and --until select,";
+            bail!(SpineTooLarge(format!("{rows} need more than {} bytes", self.collected_bytes_max)));
         }
         Ok(self.history.spill_if_full()?)
     }

@@ -3,12 +3,17 @@
 
 use std::ops::Range;
 
+use featuregrid_actors::training::EventTimeline;
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::time::holes::{EVENTS_FOR_GAP_MIN, FoundHoles, HOLE_MIN, longest_pause};
+use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::report::TrainingReport;
+
+/// Among fewer events, chance alone can leave a gap that looks like a hole.
+const EVENTS_MIN: u64 = 20;
 
 /// What the input shows about the events of a source.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +24,8 @@ pub(super) struct SourceExtent {
     pub(super) import: Option<ImportExtent>,
     /// `None` if there are too few events to tell a hole from a pause.
     pub(super) holes: Option<FoundHoles>,
+    /// The holes of single partitions, which the events of the others may hide.
+    pub(super) partition_holes: Vec<Range<Timestamp>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -46,14 +53,21 @@ impl SourceExtent {
         });
         let newest_event = own.map(|(_, span)| span.end.max).max().filter(|time| *time > Timestamp::MIN);
 
-        let times = report.event_times.get(&source).or(report.event_times.get(&root));
-        let mut times = times.cloned().unwrap_or_default();
-        // An import is not read if it ends before all windows.
-        if let Some(import) = import.filter(|import| import.rows > 0) {
-            times.add(import.newest, 0);
+        // A derived source is read either from its own history or from that of its root.
+        let timelines_of =
+            |id: SourceId| report.event_times.iter().filter(move |(partition, _)| partition.source() == id);
+        let events_of = |id: SourceId| timelines_of(id).map(|(_, times)| times.events()).sum::<u64>();
+        let timelines = timelines_of(if events_of(source) > events_of(root) { source } else { root });
+        let mut all_times = EventTimeline::default();
+        timelines.clone().for_each(|(_, times)| all_times.merge(times));
+
+        let mut partition_holes = Vec::new();
+        let imported_until = plan.sources[root].past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
+        for (partition, times) in timelines {
+            let replaced_until = if partition.is_import() { Timestamp::MIN } else { imported_until };
+            partition_holes.extend(holes_of(times).into_iter().flat_map(|found| unfilled(found, replaced_until)));
         }
-        let holes = Some(times.holes()).filter(|found| found.events >= EVENTS_FOR_GAP_MIN);
-        Self { newest_event, history_end, import, holes }
+        Self { newest_event, history_end, import, holes: holes_of(&all_times), partition_holes }
     }
 
     fn mean_gap(&self) -> Option<Span> {
@@ -67,20 +81,33 @@ impl SourceExtent {
         let of_import = Span((import.newest - import.oldest).0 / import.rows.max(1) as i64);
         let mean_gap = self.mean_gap().map_or(of_import, |of_read| of_read.min(of_import));
         let pause = longest_pause(mean_gap).min(HOLE_MIN);
-        Some(import.newest..import.topic_start?.min(end)).filter(|silence| silence.start + pause < silence.end)
+        let silence = import.newest..import.topic_start?.min(end);
+        // The search for holes has judged a longer silence between two events, which may be a weekend.
+        let is_judged = self.holes.is_some() && silence.end < end && silence.start + HOLE_MIN <= silence.end;
+        (!is_judged && silence.start + pause < silence.end).then_some(silence)
     }
 
-    /// The time before the first event, if that comes long after the first window. A shorter wait is normal for an
-    /// outcome that follows its row with a delay.
-    fn silence_before_events(&self, first_window: &Range<Timestamp>) -> Option<Range<Timestamp>> {
+    /// The time of the first event, if that comes too long after `first_start` for a pause.
+    fn late_start(&self, first_start: Timestamp) -> Option<Timestamp> {
         let first_event = self.holes.as_ref()?.times.oldest;
-        let pause = longest_pause(self.mean_gap()?).max(HOLE_MIN);
-        (first_event > first_window.end.max(first_window.start + pause)).then_some(Timestamp::MIN..first_event)
+        (first_event > first_start + longest_pause(self.mean_gap()?)).then_some(first_event)
     }
+}
+
+fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
+    (times.events() >= EVENTS_MIN).then(|| times.holes())
+}
+
+/// What remains of the holes of a partition whose events an import has replaced up to this time.
+fn unfilled(found: FoundHoles, replaced_until: Timestamp) -> impl Iterator<Item = Range<Timestamp>> {
+    let pause = longest_pause(found.mean_gap.unwrap_or_default());
+    let remainders = found.holes.into_iter().map(move |hole| hole.start.max(replaced_until)..hole.end);
+    remainders.filter(move |hole| hole.start + pause < hole.end)
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct KnownTimes {
+    from: Timestamp,
     until: Timestamp,
     /// Long periods without events, in which the cluster may just not have received them.
     silences: Vec<Range<Timestamp>>,
@@ -89,8 +116,8 @@ pub(super) struct KnownTimes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum WindowKnowledge {
     Known,
-    /// The window reaches beyond the events.
-    Unfinished,
+    /// The window reaches beyond the events, on either side.
+    Outside,
     /// The window reaches into this long silence.
     Doubtful(Range<Timestamp>),
 }
@@ -106,9 +133,10 @@ impl KnownTimes {
         let end = extent.history_end.or(extent.newest_event)?;
         if let Some(stated) = stated {
             let until = extent.history_end.map_or(stated, |end| end.min(stated));
-            return Some(Self { until, silences: Vec::new() });
+            return Some(Self { from: Timestamp::MIN, until, silences: Vec::new() });
         }
 
+        let from = extent.late_start(first_window.start).unwrap_or(Timestamp::MIN);
         // A cluster counts a source as complete even if it gets no events.
         let after_events = extent.newest_event.unwrap_or(Timestamp::MIN)..end;
         let at_edges = [
@@ -116,19 +144,24 @@ impl KnownTimes {
             extent.silence_after_import(end),
             // An export rarely goes back to the first event of its source.
             extent.import.map(|import| Timestamp::MIN..import.oldest),
-            extent.silence_before_events(first_window),
+            // Outcomes that follow their rows with a delay begin late too, but within a window.
+            (from > first_window.end.max(first_window.start + HOLE_MIN)).then_some(Timestamp::MIN..from),
         ];
-        let holes = extent.holes.iter().flat_map(|found| found.holes.iter().cloned());
-        Some(Self { until: end, silences: holes.chain(at_edges.into_iter().flatten()).collect() })
+        let holes = extent.holes.iter().flat_map(|found| &found.holes).chain(&extent.partition_holes).cloned();
+        Some(Self { from, until: end, silences: holes.chain(at_edges.into_iter().flatten()).collect() })
     }
 
     /// `window` includes the time for which late events are accepted.
     pub(super) fn of(&self, window: &Range<Timestamp>) -> WindowKnowledge {
         if window.end > self.until {
-            return WindowKnowledge::Unfinished;
+            return WindowKnowledge::Outside;
         }
         let reached = self.silences.iter().find(|silence| window.start < silence.end && silence.start < window.end);
-        reached.map_or(WindowKnowledge::Known, |silence| WindowKnowledge::Doubtful(silence.clone()))
+        match reached {
+            Some(silence) => WindowKnowledge::Doubtful(silence.clone()),
+            None if window.start < self.from => WindowKnowledge::Outside,
+            None => WindowKnowledge::Known,
+        }
     }
 }
 
@@ -136,13 +169,13 @@ impl KnownTimes {
 mod tests {
     use featuregrid_protocol::time::holes::HoleFinder;
 
-    use self::Verdict::{Doubtful, Known, Unfinished};
+    use self::Verdict::{Doubtful, Known, Outside};
     use super::*;
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     enum Verdict {
         Known,
-        Unfinished,
+        Outside,
         Doubtful,
     }
 
@@ -156,7 +189,7 @@ mod tests {
         let known = KnownTimes::new(extent, stated.map(hour), &window(starts[0])).unwrap();
         starts.map(|start| match known.of(&window(start)) {
             WindowKnowledge::Known => Known,
-            WindowKnowledge::Unfinished => Unfinished,
+            WindowKnowledge::Outside => Outside,
             WindowKnowledge::Doubtful(_) => Doubtful,
         })
     }
@@ -177,10 +210,29 @@ mod tests {
     }
 
     #[test]
-    fn time_before_the_events_is_in_doubt_if_they_begin_long_after_the_first_window() {
+    fn import_fills_the_hole_of_a_partition() {
+        let found = || files_of((0..=50).chain(80..200)).holes.unwrap();
+        let remainder = |until: i64| unfilled(found(), hour(until)).next();
+        assert_eq!([0, 60, 79].map(remainder), [Some(hour(50)..hour(80)), Some(hour(60)..hour(80)), None]);
+    }
+
+    #[test]
+    fn time_before_the_events_is_unknown_if_they_begin_long_after_the_first_row() {
         let files = files_of(0..200);
-        assert_eq!(knowledge(&files, None, [-24, -1]), [Known, Known]);
+        assert_eq!(knowledge(&files, None, [-1, 0]), [Known, Known]);
+        assert_eq!(knowledge(&files, None, [-24, -1, 0]), [Outside, Outside, Known]);
         assert_eq!(knowledge(&files, None, [-25, -1, 0]), [Doubtful, Doubtful, Known]);
+
+        let long_windows = KnownTimes::new(&files, None, &(hour(-25)..hour(25))).unwrap();
+        assert_eq!(long_windows.of(&(hour(-1)..hour(49))), WindowKnowledge::Outside);
+    }
+
+    #[test]
+    fn weekend_between_an_import_and_the_topic_is_not_in_doubt() {
+        let import =
+            Some(ImportExtent { oldest: hour(0), newest: hour(287), rows: 2400, topic_start: Some(hour(336)) });
+        let extent = SourceExtent { import, ..files_of((0..700).filter(|number| number % 168 < 120)) };
+        assert_eq!(knowledge(&extent, None, [280, 300]), [Known, Known]);
     }
 
     #[test]
@@ -194,8 +246,8 @@ mod tests {
     #[test]
     fn files_are_complete_until_their_newest_event_or_the_stated_time() {
         let files = SourceExtent { newest_event: Some(hour(20)), ..SourceExtent::default() };
-        assert_eq!(knowledge(&files, None, [10, 11]), [Known, Unfinished]);
-        assert_eq!(knowledge(&files, Some(100), [90, 91]), [Known, Unfinished]);
+        assert_eq!(knowledge(&files, None, [10, 11]), [Known, Outside]);
+        assert_eq!(knowledge(&files, Some(100), [90, 91]), [Known, Outside]);
         assert_eq!(KnownTimes::new(&SourceExtent::default(), Some(hour(1)), &(hour(0)..hour(1))), None);
     }
 
@@ -203,15 +255,15 @@ mod tests {
     fn long_silence_at_the_end_of_a_history_is_in_doubt() {
         let until =
             |end| SourceExtent { newest_event: Some(hour(20)), history_end: Some(hour(end)), ..Default::default() };
-        assert_eq!(knowledge(&until(44), None, [10, 34, 35]), [Known, Known, Unfinished]);
-        assert_eq!(knowledge(&until(45), None, [10, 11, 36]), [Known, Doubtful, Unfinished]);
-        assert_eq!(knowledge(&until(45), Some(100), [11, 36]), [Known, Unfinished]);
+        assert_eq!(knowledge(&until(44), None, [10, 34, 35]), [Known, Known, Outside]);
+        assert_eq!(knowledge(&until(45), None, [10, 11, 36]), [Known, Doubtful, Outside]);
+        assert_eq!(knowledge(&until(45), Some(100), [11, 36]), [Known, Outside]);
     }
 
     /// An import of the hours 0 to 20.
     fn imported(rows: u64, topic_start: Option<Timestamp>) -> SourceExtent {
         let import = Some(ImportExtent { oldest: hour(0), newest: hour(20), rows, topic_start });
-        SourceExtent { newest_event: Some(hour(100)), history_end: Some(hour(100)), import, holes: None }
+        SourceExtent { newest_event: Some(hour(100)), history_end: Some(hour(100)), import, ..SourceExtent::default() }
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Converts the cells of a spine to the request values of a read, by the rules of a served read.
 
 use anyhow::Context;
+use featuregrid_files::input::cell::TableCell;
 use featuregrid_protocol::plan::{FieldKind, Plan, RequestValue};
-use featuregrid_protocol::request::{self, TypedRequestColumns, TypedRequestValue};
+use featuregrid_protocol::request::{self, RawRequestValue, TypedRequestColumns, TypedRequestValue};
+use featuregrid_protocol::time::{Timestamp, civil};
 
 use super::{Spine, SpineCells, cells};
 
@@ -28,7 +30,17 @@ impl Spine {
     pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         let value_of = |name: &str| {
             let cell = self.request_cell(read, self.column(name)?, row);
-            Some(request::of_key(plan, plan.reads().readable(read), name, cell.into()))
+            let view = plan.reads().readable(read);
+            let is_time = |declared: &RequestValue| declared.name == name && declared.kind == FieldKind::Timestamp;
+            // Unlike the cells of a table, the texts of JSON have no type that could mark them as local times.
+            if let (TableCell::Text(text), Some(zone)) = (&cell, self.zone.as_deref())
+                && view.request().iter().any(is_time)
+                && Timestamp::parse(text).is_err()
+                && let Some(time) = civil::parse(text, zone)
+            {
+                return Some(RawRequestValue::Timestamp(time));
+            }
+            Some(request::of_key(plan, view, name, cell.into()))
         };
         let as_written = request::of_row(plan, read, value_of).with_context(|| self.location(row))?;
         let Some(zone) = self.zone.as_deref() else { return Ok(as_written) };
@@ -69,7 +81,7 @@ impl SmallValues<'_> {
         for (at, column) in self.columns.iter().enumerate() {
             let value = match column.convert(row) {
                 Some(value) => value,
-                // The general conversion describes what is wrong.
+                // The general conversion handles the rare cases, and describes what is wrong.
                 None => self.spine.request_values(self.plan, self.read, row)?.row(0).get(at).clone(),
             };
             values.push(value);

@@ -61,6 +61,9 @@ fn the_zone_applies_only_to_request_times_without_one() {
         rig.options.notation.zone = Some(zone.to_owned());
         let spine = Spine::read(&path, &rig.plan, usize::MAX, &rig.options.notation).unwrap();
         assert_eq!(values(&rig.build(spine).unwrap(), "is_earlier"), [is_earlier], "{zone}");
+
+        let row = json!({"merchant_id": "m1", "as_of": at("12:01:00"), "naive": "2026-01-01 12:00:00", "zoned": at("12:00:00")});
+        assert_eq!(values(&rig.train(&[row]), "is_earlier"), [is_earlier], "JSON in {zone}");
     }
 }
 

@@ -316,7 +316,6 @@ fn parse_arguments() -> CliArguments {
 }
 
 /// Runs the command of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     let arguments = parse_arguments();
 

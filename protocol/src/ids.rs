@@ -26,35 +26,43 @@ macro_rules! number_id {
 
 number_id!(
     /// A source of a project, numbered in the order of addition; never reused.
-    SourceId(u16), "s"
+    SourceId(u16),
+    "s"
 );
 number_id!(
     /// A node of the cluster; survives restarts, unlike an [`Incarnation`].
-    NodeId(u32), "n"
+    NodeId(u32),
+    "n"
 );
 number_id!(
     /// Version of a range's ownership; incremented by every claim.
-    Epoch(u64), "e"
+    Epoch(u64),
+    "e"
 );
 number_id!(
     /// Number of an entry of the control log, the list of all changes to the definitions; 0 is the first definitions.
-    ControlIndex(u64), "k"
+    ControlIndex(u64),
+    "k"
 );
 number_id!(
     /// Canonical hash of a feature view's name and entity.
-    ViewId(u64), "view-"
+    ViewId(u64),
+    "view-"
 );
 number_id!(
     /// A hash of all that decides a looked-up value: the definition of its result, its key and its `wait`.
-    LookupId(u64), "lookup-"
+    LookupId(u64),
+    "lookup-"
 );
 number_id!(
     /// Canonical hash of a measure (an aggregated value and its filter). Equal measures share their stored state.
-    ColumnId(u64), "col-"
+    ColumnId(u64),
+    "col-"
 );
 number_id!(
     /// A random number that distinguishes two writes of equal content.
-    Nonce(u64), "x"
+    Nonce(u64),
+    "x"
 );
 
 impl SourceId {

@@ -150,7 +150,6 @@ where
 }
 
 /// Runs a parsed command.
-#[must_use]
 pub fn execute(subcommand: &SimSubcommand) -> ExitCode {
     let done = match subcommand {
         SimSubcommand::List => list(),

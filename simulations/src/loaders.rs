@@ -116,7 +116,7 @@ pub(crate) fn load<W: LoaderWorld>(
     if loader.head().cursor.retained_rows > Some(0) {
         run.mark("retained_rows");
     }
-    *slot = Some(loader).filter(|_| loaded != Err(LoadError::Interrupted));
+    *slot = (loaded != Err(LoadError::Interrupted)).then_some(loader);
     Ok(loaded.is_ok() && run.report.events == changes)
 }
 

@@ -36,9 +36,9 @@ impl RequiredCells {
 /// The cells of one record, read as they are needed.
 #[derive(Debug)]
 pub(super) struct RecordCells<'r> {
-    cells: SmallVec<[ExpressionCell<'r>; INLINE_CELLS]>,
+    cells: SmallVec<ExpressionCell<'r>, INLINE_CELLS>,
     /// Whether a cell was read.
-    read: SmallVec<[bool; INLINE_CELLS]>,
+    read: SmallVec<bool, INLINE_CELLS>,
     pub(super) faults: &'r mut FieldFaults,
 }
 

@@ -24,7 +24,7 @@ pub struct EventLookups {
     /// The event's fields that keys and request values use.
     pub(super) fields: Box<[DecodedField<'static>]>,
     /// The next step of each lookup.
-    pub(super) steps: SmallVec<[LookupStep; 8]>,
+    pub(super) steps: SmallVec<LookupStep, 8>,
     pub(super) inputs: Box<[InputState]>,
     /// A bit for each lookup whose last read has found nothing.
     pub(super) missed: u32,

@@ -68,7 +68,7 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
 
     let words = page.memory.words();
     put(out, page.positions_len() as u128);
-    for entry in words[page.positions_at()..].chunks_exact(POSITION_WORDS).take(page.positions_len()) {
+    for entry in words[page.positions_at()..].as_chunks::<POSITION_WORDS>().0.iter().take(page.positions_len()) {
         // The words of an entry are the partition, the last offset and the newest event time.
         put(out, entry[0].into());
         put(out, entry[1].into());

@@ -11,7 +11,7 @@
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::cell;
 use super::page::{EntityPage, PageMemory};
@@ -19,7 +19,7 @@ use super::raw::{self, IncomingRow, RawRows};
 use crate::aggregate::{CellForm, CellShape};
 use crate::window::LadderBounds;
 
-type WideCells = SmallVec<[u64; 32]>;
+type WideCells = SmallVec<u64, 32>;
 
 /// A retraction has found no such row, which is a bug. The aggregates are unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
 
         // Aggregate the row into empty cells, which then hold exactly what the row has contributed to its tile.
-        let mut retracted: WideCells = smallvec![0; self.shape.cells.words(CellForm::Wide)];
+        let mut retracted: WideCells = std::iter::repeat_n(0, self.shape.cells.words(CellForm::Wide)).collect();
         row.add_to(CellForm::Wide, &mut retracted);
         self.retract(bounds, head.ts, &retracted).ok_or(UnmatchedRetraction)
     }
@@ -111,7 +111,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 /// Returns `cells` minus `row`, or `None` if no set of rows could produce the result, which would make a snapshot
 /// unreadable.
 fn subtract(shape: &CellShape, cells: &[u64], row: &[u64]) -> Option<WideCells> {
-    let mut rest: WideCells = smallvec![0; cells.len()];
+    let mut rest: WideCells = std::iter::repeat_n(0, cells.len()).collect();
     let mut buffer = Vec::with_capacity(size_of_val(cells));
     for column in 0..shape.columns() {
         let [all, part] = [cells, row].map(|cells| shape.load(cells, CellForm::Wide, column));

@@ -52,8 +52,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         // The page of a table has row versions instead of tiles.
         let levels = self.shape.levels.iter().enumerate().filter(|_| self.shape.table.is_none());
         // A stored position is three words: the partition, its last applied row and its newest event time.
-        let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);
-        let position = |entry: &[u64]| LastApplied {
+        let entries = self.memory.words()[self.positions_at()..].as_chunks::<POSITION_WORDS>().0.iter();
+        let position = |entry: &[u64; POSITION_WORDS]| LastApplied {
             position: Position {
                 partition: PartitionId(entry[0] as u32),
                 offset: RowPlace::from_word(entry[1]).offset(),

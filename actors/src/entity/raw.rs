@@ -266,7 +266,7 @@ pub(crate) fn magnitude(shape: &LadderShape, row: &Row<'_>) -> u64 {
     let mut bits = 0;
     for number in row.numbers {
         // Isolate the lowest set bit, and clear it.
-        let measure_bit = remaining & remaining.wrapping_neg();
+        let measure_bit = remaining.isolate_lowest_one();
         remaining ^= measure_bit;
         if measure_bit & shape.summed_measures != 0 {
             bits = include(bits, number);

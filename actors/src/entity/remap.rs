@@ -44,7 +44,9 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
     let mut page = EntityPage::create(new, &mut memory, &key);
     page.set_newest_tiled(old.newest_tiled());
     // A position is a partition, its last applied row and its newest event time.
-    for entry in old.memory.words()[old.positions_at()..].chunks_exact(POSITION_WORDS).take(old.positions_len()) {
+    for entry in
+        old.memory.words()[old.positions_at()..].as_chunks::<POSITION_WORDS>().0.iter().take(old.positions_len())
+    {
         page.record_position(entry[0] as u32, entry[1], featuregrid_protocol::time::Timestamp(entry[2] as i64));
     }
     // Carry over the overflow bounds and the cell width. A new page starts narrow.

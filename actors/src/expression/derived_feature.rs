@@ -169,7 +169,7 @@ impl DerivedEvaluator {
             partial_coverage: false,
             rounded: false,
         };
-        let mut cells: smallvec::SmallVec<[ExpressionCell<'_>; 8]> = smallvec::SmallVec::new();
+        let mut cells: smallvec::SmallVec<ExpressionCell<'_>, 8> = smallvec::SmallVec::new();
         let mut has_overflowed_input = false;
         for input in &self.inputs {
             let cell = match *input {

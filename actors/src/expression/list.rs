@@ -181,7 +181,7 @@ impl ListLoop {
         mut proceed: impl FnMut(&ItemList<'r>, usize, ExpressionCell<'_>) -> bool,
     ) -> Result<(), AbsenceReason> {
         let list = (self.list)(row)?;
-        let mut cells = SmallVec::<[ExpressionCell<'_>; 8]>::from_slice(row.cells);
+        let mut cells = SmallVec::<ExpressionCell<'_>, 8>::from(row.cells);
         // The body may process any text of the row, so long texts make each iteration cost more.
         let outer: usize = cells.iter().copied().map(text_steps).sum();
 

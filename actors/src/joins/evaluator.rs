@@ -124,7 +124,7 @@ impl<'p> JoinedEvaluator<'p> {
 
     /// Reads all inputs of a row. An entity that is not found counts as one without events, so its count is 0, not
     /// null.
-    fn inputs<'r>(&self, row: JoinedRow<'_, 'r>) -> SmallVec<[JoinReading<'r>; 4]> {
+    fn inputs<'r>(&self, row: JoinedRow<'_, 'r>) -> SmallVec<JoinReading<'r>, 4> {
         let read_input = |(input, without_events): (&JoinInput, &FeatureReading)| {
             let reading =
                 (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or_else(|| NULL.map(Cow::Owned));

@@ -47,7 +47,7 @@ pub(super) struct ReadBuffers {
     /// Per window group (windows that are evaluated in one pass): whether the read needs it.
     pub(super) wanted: Vec<bool>,
     /// The index bucket of each ladder's page, for the entity being read.
-    pub(super) buckets: SmallVec<[Option<usize>; 4]>,
+    pub(super) buckets: SmallVec<Option<usize>, 4>,
     pub(super) derivation: DerivationState,
     /// Whether the entity that was read last has a row in a window.
     pub(super) has_rows: bool,

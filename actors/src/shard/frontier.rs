@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
 /// The maximum event time of each source, by source id. Other comments call it T, or T(v) at the offsets v.
-type Clocks = SmallVec<[Timestamp; 2]>;
+type Clocks = SmallVec<Timestamp, 2>;
 
 fn clocks(positions: &PartitionPositions) -> Clocks {
     let mut clocks = Clocks::new();

@@ -65,7 +65,7 @@ pub(super) struct BufferedRow {
     /// When the change was made; `Timestamp::MIN` for an event.
     pub(super) version: Timestamp,
     pub(super) head: RowHead,
-    numbers: SmallVec<[i64; 4]>,
+    numbers: SmallVec<i64, 4>,
     texts: Box<str>,
 }
 

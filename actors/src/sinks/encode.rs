@@ -74,7 +74,7 @@ pub(super) fn with_row<T>(
         (Value::Int(micros), ValueType::Timestamp) => ExpressionCell::Timestamp(Timestamp(*micros as i64)),
         (value, _) => of_result(value),
     };
-    let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(cell).collect();
+    let cells: SmallVec<_, 8> = inputs.cells().iter().map(cell).collect();
     read(&ExpressionRow {
         cells: &cells,
         event_time: event_time(sink, record),

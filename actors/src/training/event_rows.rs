@@ -121,7 +121,7 @@ impl EventCollector {
         self.columns.read_values(source, event, values);
         let is_selected = self.times.contains(&time)
             && self.condition.as_ref().is_none_or(|(filter, inputs)| {
-                let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(|(at, _)| of_result(&values[*at])).collect();
+                let cells: SmallVec<_, 8> = inputs.cells().iter().map(|(at, _)| of_result(&values[*at])).collect();
                 filter.holds(&ExpressionRow {
                     cells: &cells,
                     event_time: time,

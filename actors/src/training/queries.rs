@@ -115,13 +115,13 @@ pub(super) struct QueriedEntity {
     pub(super) view: u16,
     pub(super) hash: KeyHash,
     /// Short keys are inline, which saves a cache miss.
-    pub(super) key: SmallVec<[u8; 16]>,
+    pub(super) key: SmallVec<u8, 16>,
 }
 
 impl QueriedEntity {
     #[inline]
     fn new(view: usize, key: &[u8]) -> Self {
-        Self { view: view as u16, hash: KeyHash::of(key), key: SmallVec::from_slice(key) }
+        Self { view: view as u16, hash: KeyHash::of(key), key: SmallVec::from(key) }
     }
 
     #[inline]

@@ -19,14 +19,14 @@ pub(crate) struct LadderBounds {
     /// Rows before this are tiled.
     pub(crate) raw: Timestamp,
     /// Per level: tiles that start before this have left it.
-    pub(crate) levels: SmallVec<[Timestamp; 4]>,
+    pub(crate) levels: SmallVec<Timestamp, 4>,
     /// Level-0 tiles that start before this make a fold worth its cost.
     pub(crate) overdue: Timestamp,
 }
 
 impl LadderBounds {
     pub(crate) fn at(shape: &LadderShape, t_max: Timestamp) -> Self {
-        let mut levels: SmallVec<[Timestamp; 4]> =
+        let mut levels: SmallVec<Timestamp, 4> =
             shape.levels.iter().map(|level| level.boundary(t_max, shape.slack)).collect();
         // Only whole tiles leave the last level.
         let last = levels.len() - 1;

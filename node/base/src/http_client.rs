@@ -16,13 +16,20 @@ use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder}
 use hyper_util::client::legacy::Client;
 
 use hyper_util::rt::TokioExecutor;
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 pub use self::proxy::HttpProxy;
 use self::proxy::ProxyConnector;
+
+/// Returns the cryptography of TLS connections.
+#[must_use]
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but the alternative is a second large C build")]
+pub fn tls_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
 
 /// The `User-Agent` header. Web application firewalls block requests that have none.
 pub const AGENT: &str = concat!("featuregrid/", env!("CARGO_PKG_VERSION"));
@@ -48,7 +55,7 @@ pub struct HttpClient {
 impl HttpClient {
     /// Trusts the authorities in `ca_file`, or else those of the system.
     pub fn new(ca_file: Option<&Path>, proxy: Option<HttpProxy>) -> Result<Self, HttpError> {
-        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let tls = ClientConfig::builder_with_provider(tls_provider());
         let tls = tls.with_safe_default_protocol_versions().map_err(|error| connection_error(&error))?;
         let tls = match ca_file {
             Some(path) => tls.with_root_certificates(

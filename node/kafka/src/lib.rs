@@ -179,7 +179,6 @@ impl KafkaLog {
     }
 
     /// Returns a function that opens the topics of any plan and commits snapshotted offsets to `group`.
-    #[must_use]
     pub fn for_plans(cluster: impl Into<KafkaCluster>, group: GroupName) -> Box<OpenLog> {
         let cluster = cluster.into();
         Box::new(move |plan| {

@@ -174,7 +174,7 @@ impl HealthMonitor {
 
     async fn run(self: Arc<Self>, is_leased: impl Fn() -> bool) {
         let draining = async {
-            for drains in 1u64.. {
+            for drains in 1..u64::MAX {
                 clock::next_tick(DRAIN_INTERVAL).await;
                 self.drain();
                 if drains.is_multiple_of(DRAINS_PER_SECOND) {

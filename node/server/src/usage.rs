@@ -190,7 +190,7 @@ impl UsageTracker {
 
     pub(crate) fn start(self: &Arc<Self>) -> TaskHandle {
         tasks::spawn(TaskKind::Usage, Arc::clone(self), async |tracker| {
-            for tick in 1u64.. {
+            for tick in 1..u64::MAX {
                 clock::next_tick(TICK).await;
 
                 if tick % PERIOD_TICKS == 0 {

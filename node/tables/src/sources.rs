@@ -17,7 +17,7 @@ use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics, require_topic};
 use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RecursiveRwLock};
 
 pub use self::files::FileSource;
 pub use self::local::LocalTopics;
@@ -35,7 +35,7 @@ pub struct TableSources {
     pub producers: Mutex<BTreeMap<String, Arc<dyn EventLog>>>,
     /// Held while a topic is read, to block compaction of the embedded log. A read could otherwise see a row and miss
     /// its deletion.
-    pub reading: Arc<RwLock<()>>,
+    pub reading: Arc<RecursiveRwLock<()>>,
 }
 
 impl TableSources {

@@ -42,7 +42,7 @@ pub fn parse_exported(text: &str) -> Option<Timestamp> {
 pub fn parse_pattern(text: &str, pattern: &str, zone: Option<&str>) -> Option<Timestamp> {
     let parsed = strtime::parse(pattern, text).ok()?;
     let exact = match parsed.iana_time_zone() {
-        Some(_) => parsed.to_zoned_with(&TimeZoneDatabase::bundled()).map(|zoned| zoned.timestamp()),
+        Some(_) => parsed.to_zoned_datetime_with(&TimeZoneDatabase::bundled()).map(|zoned| zoned.timestamp()),
         None if parsed.offset().is_some() || parsed.timestamp().is_some() => parsed.to_timestamp(),
         None => return in_zone(parsed.to_datetime().ok()?, zone?),
     };
@@ -79,7 +79,7 @@ pub fn as_local(time: Timestamp, zone: &str) -> Option<Timestamp> {
 /// Writes a time by a pattern. `None` if the pattern is invalid.
 #[must_use]
 pub fn format(time: Timestamp, pattern: &str, zone: &str) -> Option<String> {
-    let zoned = jiff::Timestamp::from_microsecond(time.0).ok()?.to_zoned(zone::find(zone)?);
+    let zoned = jiff::Timestamp::from_microsecond(time.0).ok()?.to_zoned_datetime(zone::find(zone)?);
     strtime::format(pattern, &zoned).ok()
 }
 

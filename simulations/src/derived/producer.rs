@@ -58,12 +58,17 @@ impl DerivedWorld {
         Span::millis(self.random.between(1, most.0 / 1000))
     }
 
+    fn draw_user(&mut self, is_refund: bool) -> Option<u64> {
+        let user = self.random.below(KEYS);
+        (is_refund || self.random.chance(940)).then_some(user)
+    }
+
     fn draw_payment(&mut self) -> SimPayment {
         let is_refund = self.random.chance(200);
         SimPayment {
             partition: self.random.below(PARTITIONS as u64) as usize,
             time: if is_refund { self.now - self.draw_span(Span::seconds(25)) } else { self.now },
-            user: Some(self.random.below(KEYS)).filter(|_| is_refund || self.random.chance(940)),
+            user: self.draw_user(is_refund),
             merchant: self.random.below(KEYS),
             order: self.report.events,
             amount: self.random.between(1, 99) * if is_refund { -1 } else { 1 },

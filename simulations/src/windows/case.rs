@@ -181,7 +181,8 @@ impl CaseRun {
         self.product.record(step.partition, &step.record);
         let random = &mut self.delivery;
         if random.chance(20) {
-            self.held = Some(random.below(self.partitions.len() as u64) as usize).filter(|_| random.chance(700));
+            let partition = random.below(self.partitions.len() as u64) as usize;
+            self.held = random.chance(700).then_some(partition);
         }
         let Some(at) = self.partitions.iter().position(|partition| *partition == step.partition) else { return Ok(()) };
         self.waiting[at] += 1;

@@ -1,7 +1,5 @@
 //! Black-box tests of the real binary against real servers, in one test binary.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on says why and ends")]
-
 mod client;
 mod cluster;
 mod command_line;

@@ -131,12 +131,12 @@ def test_one_crate_is_tested_without_the_workspace(copy):
 
 def test_only_a_crate_that_was_built_before_is_compiled_incrementally(copy):
     def flags(ci=""):
-        arguments = ["rustc", "--out-dir", copy.root / "debug/deps", "-C", "extra-filename=-1"]
+        arguments = ["rustc", "--out-dir", copy.root / "debug/build/a/1/out", "-C", "extra-filename=-1"]
         return copy.run("compile", *arguments, env={"CARGO_CRATE_NAME": "a", "CI": ci}).stdout
 
     copy.stub("bin/clippy-driver", 'echo "$*"')
     assert "incremental=" not in flags()
-    copy.stub("debug/deps/a-1.d")
+    copy.stub("debug/build/a/1/out/a-1.d")
     assert "incremental=" in flags() and "incremental=" not in flags(ci="true")
 
 

@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What tests/servers/kafka/broker runs: Apache Kafka and its tools, nothing more. 4.4.0 is only half published
-     (kafka_2.13 is there, the kafka-tools it depends on are not), so 4.3.1 is the newest that resolves. -->
+<!-- What tests/servers/kafka/broker runs: Apache Kafka and its tools, nothing more. tests/servers/debezium takes the same
+     version, and needs connect-mirror, which does not resolve in 4.4.0. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>featuregrid</groupId>
@@ -8,7 +8,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.3.2</kafka.version>
   </properties>
   <dependencies>
     <dependency>
@@ -39,7 +39,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

@@ -115,7 +115,7 @@ impl<'a> FramedBytes<'a> {
         };
         // A count and then that many varints, which form a path through the schema's nested message types.
         let count = index(input).filter(|count| *count <= RECORD_DEPTH_MAX)?;
-        let indexes = (0..count).map(|_| index(input)).collect::<Option<SmallVec<[usize; 4]>>>()?;
+        let indexes = (0..count).map(|_| index(input)).collect::<Option<SmallVec<usize, 4>>>()?;
         // Apicurio can write a name after the indexes.
         self.named_message(schema, declared).or_else(|| schema.message_at(&indexes, declared))
     }

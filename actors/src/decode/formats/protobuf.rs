@@ -22,7 +22,7 @@ use super::selection::{EncodedValue, PathTree};
 use crate::decode::DecodedField;
 
 /// Room for the wanted fields of most messages without an allocation.
-type Occurrences<'a> = SmallVec<[WireValue<'a>; 16]>;
+type Occurrences<'a> = SmallVec<WireValue<'a>, 16>;
 
 pub(super) struct ProtobufValue<'s, 'a> {
     schema: &'s ProtobufSchema,

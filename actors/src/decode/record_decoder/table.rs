@@ -219,11 +219,11 @@ pub(super) fn undated_time(log_timestamp: Timestamp) -> Timestamp {
 /// and in the table log.
 pub(crate) fn checksum(record: &RawRecord<'_>) -> u64 {
     // For short records, a copy costs much less than the state of a streaming hash.
-    let mut all = SmallVec::<[u8; 512]>::new();
+    let mut all = SmallVec::<u8, 512>::new();
     let mut add = |bytes: Option<&[u8]>| {
         // Each part is length-prefixed, and `u64::MAX` distinguishes an absent part from an empty one.
-        all.extend_from_slice(&bytes.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
-        all.extend_from_slice(bytes.unwrap_or_default());
+        all.extend(bytes.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
+        all.extend(bytes.unwrap_or_default());
     };
 
     add(record.key);

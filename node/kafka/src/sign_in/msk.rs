@@ -27,7 +27,7 @@ pub(super) fn region_of(brokers: &str) -> Option<&str> {
 
 pub(super) async fn fetch(region: Option<String>) -> anyhow::Result<BearerToken> {
     let client = Builder::new().tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring));
-    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12()).http_client(client.build_https());
+    let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(client.build_https());
     if let Some(region) = region {
         loader = loader.region(Region::new(region));
     }

@@ -132,7 +132,6 @@ impl NodeFaults {
         Arc::new(Faulty { inner, faults: Arc::clone(self) })
     }
 
-    #[must_use]
     pub fn wrap_log(self: &Arc<Self>, open: Box<OpenLog>) -> Box<OpenLog> {
         let faults = Arc::clone(self);
         Box::new(move |plan| Ok(Arc::new(Faulty { inner: open(plan)?, faults: Arc::clone(&faults) })))

@@ -112,6 +112,7 @@ pub(super) async fn load(options: &S3Options) -> SdkConfig {
         .tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring))
         .pool_idle_timeout(IDLE_MAX)
         .build_https();
+    #[expect(deprecated, reason = "later versions add a read timeout, but each request has a deadline of its own")]
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
         .http_client(client)
         .retry_config(RetryConfig::disabled())

@@ -72,7 +72,7 @@ impl Log {
             offset += 1 + random.below(8) / 7;
             let ts = at - Span::seconds([0, 30, 300][random.below(3) as usize]);
             let payload = format!(r#"{{"user":"u{offset}","amount":{}.5,"ts":"{ts}"}}"#, random.below(99));
-            let payload = Some(payload).filter(|_| !random.chance(50));
+            let payload = (!random.chance(50)).then_some(payload);
             let is_event = payload.is_some() && (max == Timestamp::MIN || ts >= max - Span::seconds(60));
             records.push(Logged { offset, at, payload, is_event, max });
             if is_event {

@@ -145,7 +145,6 @@ impl EmbeddedLog {
     }
 
     /// Returns a function that opens this log for any plan.
-    #[must_use]
     pub fn for_plans(self) -> Box<OpenLog> {
         Box::new(move |plan| {
             let log = Self { shared: Arc::clone(&self.shared), origins: LogOrigins::default() };

@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use featuregrid_base::http_client::tls_provider;
 use featuregrid_base::secrets::is_printable_path;
 use thiserror::Error;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
@@ -99,7 +99,7 @@ impl PemFiles {
     }
 
     pub(super) fn configs(&self, settings: &TlsSettings) -> Result<TlsConfigs, TlsError> {
-        let provider = Arc::new(default_provider());
+        let provider = tls_provider();
         let mut trusted = RootCertStore::empty();
         for authority in certificates(&self.ca, &settings.ca)? {
             trusted.add(authority)?;

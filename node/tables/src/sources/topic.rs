@@ -9,7 +9,7 @@ use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent};
 use featuregrid_kafka::{KafkaCluster, TopicCleanup, topic_cleanup};
 use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
 use featuregrid_protocol::plan::Plan;
-use parking_lot::RwLock;
+use parking_lot::RecursiveRwLock;
 
 use super::{TableSources, waiting};
 
@@ -31,7 +31,7 @@ pub struct TopicSource {
     cleanup_used: Instant,
     consumer: Option<Box<dyn LogConsumer>>,
     /// Held during a read, to block compaction of the embedded log.
-    reading: Arc<RwLock<()>>,
+    reading: Arc<RecursiveRwLock<()>>,
 }
 
 /// An error that halts a partition means that the read cannot continue at its offsets. All others are retried.
@@ -141,7 +141,7 @@ impl TopicSource {
         }
 
         // Unlike `RwLock::read`, this does not queue behind a compaction that waits for the long load of another table.
-        let _reading = self.reading.read_recursive();
+        let _reading = self.reading.read();
         let place = |(number, next): (&u32, &u64)| Some((PartitionId::of(self.source, *number)?, *next));
         let starts: Vec<_> = from.iter().filter_map(place).collect();
         let fingerprints = last

@@ -287,7 +287,7 @@ impl ResolvedResult {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
         // A baseline has no `is_lifetime`, so a limited one is recognized by its length.
         let baseline = baseline.filter(|window| window.tail().is_none_or(|tail| tail.span != ttl));
-        let main = Some(self.named.window).filter(|_| !self.named.is_lifetime);
+        let main = (!self.named.is_lifetime).then_some(self.named.window);
         let windows = main.into_iter().chain(baseline);
         windows.filter_map(|window| Some(self.named.shift.reach(window.tail()?.span))).max()
     }

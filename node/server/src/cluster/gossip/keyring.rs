@@ -103,9 +103,8 @@ impl ClusterKeyring {
         let random = [entropy::bytes(), entropy::bytes()].concat();
         nonce.copy_from_slice(&random[..NONCE_BYTES]);
         // Encryption fails only for messages of more than 256 GB.
-        let sealed = key
-            .encrypt(XNonce::from_slice(&nonce), Payload { msg: message, aad: &associated_data })
-            .unwrap_or_default();
+        let sealed =
+            key.encrypt(&XNonce::from(nonce), Payload { msg: message, aad: &associated_data }).unwrap_or_default();
         [&nonce[..], &sealed].concat()
     }
 
@@ -122,10 +121,9 @@ impl ClusterKeyring {
             return sealed.strip_prefix(&associated_data).map(<[u8]>::to_vec);
         }
 
-        let (nonce, message) = sealed.split_at_checked(NONCE_BYTES)?;
-        keys.iter().find_map(|key| {
-            key.decrypt(XNonce::from_slice(nonce), Payload { msg: message, aad: &associated_data }).ok()
-        })
+        let (nonce, message) = sealed.split_first_chunk::<NONCE_BYTES>()?;
+        keys.iter()
+            .find_map(|key| key.decrypt(&XNonce::from(*nonce), Payload { msg: message, aad: &associated_data }).ok())
     }
 }
 

@@ -30,7 +30,7 @@ impl FailingLog {
 }
 
 fn count_down(failures: &AtomicU64) -> Result<(), LogError> {
-    match failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
+    match failures.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
         Ok(_) => Err(LogError::Unavailable { what: "a test".to_owned(), why: "planned".to_owned(), help: "wait" }),
         Err(_) => Ok(()),
     }

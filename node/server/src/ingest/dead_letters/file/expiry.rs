@@ -110,7 +110,7 @@ fn examine(database: &Database, from: Bound<EntryKey>, limit: &ExpiryLimit) -> R
     let table = database.begin_read()?.open_table(DEAD_LETTERS)?;
     let mut examined = ExaminedEntries::default();
     let mut bytes = 0;
-    for stored in table.range::<EntryKey>((from, Bound::Unbounded))? {
+    for stored in table.range((from, Bound::Unbounded))? {
         let (key, value) = stored?;
         let letters = decode(&key, value.value())?;
         if letters.iter().any(|dead_letter| limit.has_expired(dead_letter)) {

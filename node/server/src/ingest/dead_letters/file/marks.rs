@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use redb::{Database, ReadableDatabase};
+use redb::{Database, ReadableDatabase, ReadableTable};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterFile, DeadLetterStore, REPLAYED, file_error};
 use crate::disk::database;

@@ -80,7 +80,7 @@ pub(super) fn parse_entity_key(bytes: &[u8]) -> Option<Vec<(String, KeyValue)>> 
 /// The hash field of a feature: the Murmur3 hash of `view:feature`.
 pub(super) fn field(view: &str, feature: &str) -> [u8; 4] {
     // Reading from a slice cannot fail.
-    murmur3::murmur3_32(&mut [view, ":", feature].concat().as_bytes(), 0).unwrap_or_default().to_le_bytes()
+    murmur3::murmur3_32_of_slice([view, ":", feature].concat().as_bytes(), 0).to_le_bytes()
 }
 
 /// Refuses a list with a null that Feast cannot represent. Only doubles and timestamps have a substitute (NaN and NaT).

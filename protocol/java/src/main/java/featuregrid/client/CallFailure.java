@@ -73,41 +73,37 @@ record CallFailure(String address, Status status, Metadata trailers) {
     }
 
     private FeatureGridException error(String message) {
-        FeatureGridException error =
-                switch (status.getCode()) {
-                    case INVALID_ARGUMENT -> new InvalidRequest(message);
-                    case NOT_FOUND -> new NotFound(message);
-                    case FAILED_PRECONDITION -> new Refused(message);
-                    case DATA_LOSS -> new Damaged(message);
-                    case DEADLINE_EXCEEDED -> new DeadlineExceeded(message);
-                    case UNAVAILABLE, CANCELLED ->
-                        trailers.containsKey(OVERLOADED) ? new Overloaded(message) : new Unavailable(message);
-                    case ABORTED -> new Aborted(message);
-                    case UNAUTHENTICATED -> new Unauthenticated(message);
-                    case PERMISSION_DENIED -> new PermissionDenied(message);
-                    case OUT_OF_RANGE -> new LimitExceeded(message);
-                    case RESOURCE_EXHAUSTED ->
-                        retryAfter().isPresent()
-                                ? new RateLimited(message, retryAfter().get())
-                                : new LimitExceeded(message);
-                    // gRPC reports the answer of a plain HTTP server with this code too. A node sends it without a
-                    // message.
-                    case UNIMPLEMENTED -> details().isEmpty() ? new UnsupportedNode(message) : new Unavailable(message);
-                    default -> new Internal(message);
-                };
+        FeatureGridException error = switch (status.getCode()) {
+            case INVALID_ARGUMENT -> new InvalidRequest(message);
+            case NOT_FOUND -> new NotFound(message);
+            case FAILED_PRECONDITION -> new Refused(message);
+            case DATA_LOSS -> new Damaged(message);
+            case DEADLINE_EXCEEDED -> new DeadlineExceeded(message);
+            case UNAVAILABLE, CANCELLED ->
+                trailers.containsKey(OVERLOADED) ? new Overloaded(message) : new Unavailable(message);
+            case ABORTED -> new Aborted(message);
+            case UNAUTHENTICATED -> new Unauthenticated(message);
+            case PERMISSION_DENIED -> new PermissionDenied(message);
+            case OUT_OF_RANGE -> new LimitExceeded(message);
+            case RESOURCE_EXHAUSTED ->
+                retryAfter().isPresent() ? new RateLimited(message, retryAfter().get()) : new LimitExceeded(message);
+            // gRPC reports the answer of a plain HTTP server with this code too. A node sends it without a
+            // message.
+            case UNIMPLEMENTED -> details().isEmpty() ? new UnsupportedNode(message) : new Unavailable(message);
+            default -> new Internal(message);
+        };
         return error.causedBy(status.getCause());
     }
 
     private String message() {
-        String advice =
-                switch (status.getCode()) {
-                    case UNIMPLEMENTED ->
-                        details().isEmpty()
-                                ? "unknown method; upgrade the node to the client's release"
-                                : "; this port serves HTTP or another service; use the client port (default: 7450)";
-                    case DEADLINE_EXCEEDED -> "; check `featuregrid status`, or raise `timeout`";
-                    default -> "";
-                };
+        String advice = switch (status.getCode()) {
+            case UNIMPLEMENTED ->
+                details().isEmpty()
+                        ? "unknown method; upgrade the node to the client's release"
+                        : "; this port serves HTTP or another service; use the client port (default: 7450)";
+            case DEADLINE_EXCEEDED -> "; check `featuregrid status`, or raise `timeout`";
+            default -> "";
+        };
         return address + ": " + details() + advice;
     }
 

@@ -17,16 +17,15 @@ final class WireTypes {
 
     private static FeatureType declared(FeatureColumn column) {
         DataType type = column.getType();
-        FeatureType item =
-                switch (type.getKind()) {
-                    case INT -> FeatureType.INT;
-                    case DECIMAL -> FeatureType.decimal(type.getScale());
-                    case FLOAT -> FeatureType.FLOAT;
-                    case BOOL -> FeatureType.BOOL;
-                    case TEXT -> FeatureType.TEXT;
-                    case TIMESTAMP -> FeatureType.TIMESTAMP;
-                    case KIND_UNSPECIFIED, UNRECOGNIZED -> throw unknownType(column);
-                };
+        FeatureType item = switch (type.getKind()) {
+            case INT -> FeatureType.INT;
+            case DECIMAL -> FeatureType.decimal(type.getScale());
+            case FLOAT -> FeatureType.FLOAT;
+            case BOOL -> FeatureType.BOOL;
+            case TEXT -> FeatureType.TEXT;
+            case TIMESTAMP -> FeatureType.TIMESTAMP;
+            case KIND_UNSPECIFIED, UNRECOGNIZED -> throw unknownType(column);
+        };
         return switch (type.getShape()) {
             case SCALAR -> item;
             case LIST -> type.getDimension() > 0 ? FeatureType.vector(type.getDimension()) : FeatureType.listOf(item);

@@ -62,13 +62,21 @@ class Authority:
     def __init__(self, servers):
         self.servers = servers
         self.key = ec.generate_private_key(ec.SECP256R1())
-        self.file = self.sign("authority", self.key, x509.BasicConstraints(ca=True, path_length=None))
+        others = ["digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement"]
+        others += ["crl_sign", "encipher_only", "decipher_only"]
+        usage = x509.KeyUsage(key_cert_sign=True, **dict.fromkeys(others, False))
+        self.file = self.sign("authority", self.key, x509.BasicConstraints(ca=True, path_length=None), usage)
 
-    def sign(self, subject, key, extension):
+    def sign(self, subject, key, *extensions):
+        """Python verifies strictly: it needs the ids of both keys, and an authority with critical constraints."""
         now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
         names = (x509.Name.from_rfc4514_string(f"CN={it}") for it in ("authority", subject))
         builder = x509.CertificateBuilder(*names, key.public_key(), x509.random_serial_number(), now - day, now + day)
-        certificate = builder.add_extension(extension, critical=False).sign(self.key, hashes.SHA256())
+        own_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+        authority_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
+        for extension in (own_id, authority_id, *extensions):
+            builder = builder.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
+        certificate = builder.sign(self.key, hashes.SHA256())
         return self.servers.write("certificate.pem", certificate.public_bytes(serialization.Encoding.PEM).decode())
 
     def issue(self, name):

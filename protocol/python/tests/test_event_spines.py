@@ -189,10 +189,9 @@ def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
         # The events before the hole are too old to be read for this row.
         at_end_of_hole = pd.DataFrame({"card": [1], "as_of": [after.ts[0] - timedelta(minutes=1)]})
         options = {name: value for name, value in options.items() if name not in ("spine_from", "until")}
+        options.update(features=["spend:recent"], known="as-happened")
         with pytest.warns(fg.DataWarning) as caught:
-            late = fg.training_set(
-                *inputs, at_end_of_hole, **options | {"features": ["spend:recent"], "known": "as-happened"}
-            )
+            late = fg.training_set(*inputs, at_end_of_hole, **options)
         assert late["next"].isna().all() and any("reaches a long silence" in str(it.message) for it in caught)
 
     # The window is 90 seconds long, and events may be a minute late.

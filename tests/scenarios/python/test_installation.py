@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from python_package import environment
+from python_package import environment, oldest_python
 from servers import PUSH, ROOT, featuregrid, run
 
 READ_TOTAL = "import featuregrid as fg, sys; print(fg.Client(sys.argv[1], timeout=30).get('spend', {'user_id': 'u1'})['total_24h'])"
@@ -59,7 +59,10 @@ def test_platform_wheel_contains_the_program(servers, uv, wheels):
 
 @pytest.mark.parametrize("version", ["4.25", "5.29", "6.33", "7.37"])
 def test_package_works_beside_stubs_of_the_first_release_with_protobuf(servers, uv, wheels, node, version):
-    python = environment(servers, uv, *wheels.glob("*-any.whl"), f"protobuf=={version}.*", "grpcio-tools") / "python"
+    # The grpcio-tools of older protobuf releases have no builds for a current Python.
+    interpreter = oldest_python() if version in ("4.25", "5.29") else sys.executable
+    requirements = [*wheels.glob("*-any.whl"), f"protobuf=={version}.*", "grpcio-tools"]
+    python = environment(servers, uv, *requirements, python=interpreter) / "python"
     proto = "featuregrid/v1/featuregrid.proto"
     (source := servers.path("proto") / proto).parent.mkdir(parents=True)
     source.write_text(run("git", "show", f"02b0c23:protocol/proto/{proto}", cwd=ROOT).stdout)

@@ -34,9 +34,15 @@ def released_package(servers, commit="e8495e68"):
     return {"PYTHONPATH": str(source)}
 
 
-def environment(servers, uv, *requirements):
+def oldest_python():
+    """The oldest Python that the package supports."""
+    script = '. "$0" && use_python 3.10 && command -v python3'
+    return run("bash", "-c", script, ROOT / "protocol/python/environment").stdout.strip()
+
+
+def environment(servers, uv, *requirements, python=sys.executable):
     """The folder of the programs of a new virtual environment."""
     folder = servers.path("environment")
-    run(uv, "venv", "--quiet", "--python", sys.executable, folder)
+    run(uv, "venv", "--quiet", "--python", python, folder)
     run(uv, "pip", "install", "--quiet", "--python", folder, *requirements)
     return folder / "bin"

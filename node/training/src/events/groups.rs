@@ -47,6 +47,8 @@ enum GroupFiles {
         files: Range<usize>,
         /// Whether an earlier group reads the preceding file.
         continues: bool,
+        /// The time of the newest event in the opened files that are too old for any group.
+        newest_skipped: Option<Timestamp>,
     },
     History(Box<HistoryGroup>),
     /// A partition of a source that no query reads. Tokens may still name it.
@@ -101,12 +103,7 @@ pub(crate) fn newest_unread(
             GroupFiles::History(files) => {
                 files.newest_unread(reader)?.into_iter().for_each(|time| note(files.partition, time));
             }
-            GroupFiles::Import { source, from, files, continues: false } if files.start > 0 => {
-                let (store, runtime) = reader.store();
-                let import = runtime.block_on(open_import_from(&**store, &plan.sources[*source], *from))?;
-                let skipped = import.context("the import is gone")?.index.files[files.start - 1].newest;
-                note(PartitionId::import(*source), skipped);
-            }
+            GroupFiles::Import { source, newest_skipped: Some(time), .. } => note(PartitionId::import(*source), *time),
             GroupFiles::Import { .. } | GroupFiles::Path | GroupFiles::Unread(_) => {}
         }
     }
@@ -146,8 +143,15 @@ fn list_source(
         // Skip the files whose events all precede `ids_from`.
         let (skipped_files, _) = import.index.split_at(ids_from);
         let first = skipped_files.len();
+        let newest_skipped = skipped_files.last().map(|file| file.newest);
         for files in runs(first..all.len(), group_size, |at| all[at].first_row) {
-            add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
+            add(GroupFiles::Import {
+                source: id,
+                from: ids_from,
+                continues: files.start > first,
+                newest_skipped,
+                files,
+            });
         }
     }
 
@@ -250,6 +254,7 @@ pub(crate) fn list_unfilled(
             from: times.start,
             files: first_file_reaching(times.start)..end,
             continues: false,
+            newest_skipped: None,
         });
     }
 
@@ -312,7 +317,7 @@ impl FileGroup {
                 }
                 input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
             }
-            (EventInput::History(reader), GroupFiles::Import { source, from, files, continues }) => {
+            (EventInput::History(reader), GroupFiles::Import { source, from, files, continues, .. }) => {
                 let (store, runtime) = reader.store();
                 let import = runtime.block_on(open_import_from(&**store, &plan.sources[*source], *from))?;
                 let import = import.context("the import is gone")?;

@@ -54,7 +54,10 @@ def run_seeds(runner, seeds, *, length, nodes, width, machine=Mixed, on_pass=lam
     def run_seed(seed, steps):
         outcome = runner.run(steps, checks_views=machine.checks_views, checks_tables=machine.checks_tables)
         if outcome.fault:
-            print(f"seed {seed} fails in step {len(outcome.steps)}: {str(outcome.fault)[:600]}", flush=True)
+            # A traceback has its cause at the end.
+            text = str(outcome.fault)
+            summary = text if len(text) <= 1200 else f"{text[:600]} ... {text[-600:]}"
+            print(f"seed {seed} fails in step {len(outcome.steps)}: {summary}", flush=True)
         else:
             on_pass(seed, outcome.counts)
         return outcome

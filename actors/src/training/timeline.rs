@@ -67,11 +67,16 @@ impl EventTimeline {
         self.buckets.values().map(|bucket| bucket.events).sum()
     }
 
+    /// The times and the number of the events in each bucket, in ascending order.
+    pub fn runs(&self) -> impl Iterator<Item = (TimeRange, u64)> {
+        self.buckets.values().map(|bucket| (TimeRange { oldest: bucket.first.0, newest: bucket.last }, bucket.events))
+    }
+
     #[must_use]
     pub fn holes(&self) -> FoundHoles {
         let mut finder = HoleFinder::new(HOLE_MIN);
-        for TimeBucket { first: (oldest, _), last, events } in self.buckets.values().copied() {
-            finder.add_run(TimeRange { oldest, newest: last }, events);
+        for (times, events) in self.runs() {
+            finder.add_run(times, events);
         }
         finder.finish()
     }

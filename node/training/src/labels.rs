@@ -4,6 +4,7 @@
 //! Each label is a further pass over the events, as happened, with a read at the end of its window. Until the source is
 //! complete beyond that end, the label is null, because a 0 would pass for a known outcome.
 
+mod dips;
 mod known_times;
 
 use std::ops::Range;
@@ -16,9 +17,11 @@ use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, QualifiedName, ServiceResult, Window, WindowShift};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::holes::HOLE_MIN;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use self::known_times::{KnownTimes, SourceExtent, WindowKnowledge};
+use self::dips::RateDip;
+use self::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge, overlap};
 use crate::checks::HistoryChecks;
 use crate::events::EventInput;
 use crate::progress::TrainingProgress;
@@ -92,6 +95,33 @@ impl TrainingLabel {
             _ => row.as_of,
         });
         starts.collect()
+    }
+
+    /// A warning if events may be missing in the `windows` of the rows that have a label, although they reach no silence.
+    fn doubt_about_rate(
+        &self,
+        extent: &SourceExtent,
+        known: &KnownTimes,
+        windows: impl Iterator<Item = Range<Timestamp>>,
+    ) -> Option<String> {
+        let (name, source) = (&self.name, &self.plan.sources[self.source].name);
+        let advice = "add the missing events, or confirm with --labels-until that there are none";
+        if extent.holes.is_none() {
+            let all = windows.reduce(|all, window| all.start.min(window.start)..all.end.max(window.end))?;
+            return (all.end - all.start > HOLE_MIN).then(|| format!(
+                "the label `{name}` may be too low: `{source}` has fewer than {EVENTS_MIN} events from {} on, which are too few to show whether some are missing; {advice}",
+                all.start
+            ));
+        }
+
+        // The edge of a silence has few events too, but those are not in doubt.
+        let dips = Vec::from_iter(extent.dips.iter().filter(|dip| known.silence_in(&dip.period).is_none()));
+        let mut reached = windows.filter_map(|window| dips.iter().find(|dip| overlap(&dip.period, &window)));
+        let RateDip { period: Range { start, end }, events, usual_events } = reached.next()?;
+        Some(format!(
+            "the label `{name}` may be too low in {} rows whose window reaches a dip in the events of `{source}`, such as {events} instead of about {usual_events} from {start} to {end}; {advice}",
+            1 + reached.count()
+        ))
     }
 }
 
@@ -183,6 +213,11 @@ impl LabelJob<'_> {
                 "the label `{name}` is null in all rows, because `{}` is not complete for {} after any of them; use older rows, a shorter window, or --labels-until",
                 source.name, label.window
             ));
+        }
+        if self.until.is_none() {
+            let windows = starts.iter().map(|start| window(*start));
+            let labelled = windows.filter(|window| known.of(window) == WindowKnowledge::Known);
+            warnings.extend(label.doubt_about_rate(&extent, &known, labelled));
         }
         warnings.retain(|warning| !set.report.warnings.contains(warning));
         set.report.warnings.extend(warnings);

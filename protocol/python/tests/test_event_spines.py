@@ -199,6 +199,30 @@ def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
     assert labels[:200].isna().tolist() == reaches_hole.tolist() and labels[200:250].notna().all()
 
 
+def label_of_days(hours: list[float], days: list[int], **options: Any) -> list[Any]:
+    """The label of one card at the start of these days, if it has a chargeback after each of these hours."""
+    chargebacks = pd.DataFrame({"card": 0, "ts": [START + timedelta(hours=hour) for hour in hours]})
+    spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day) for day in days]})
+    events = {"chargebacks": chargebacks}
+    table = fg.evaluate(DEFINITIONS, events, spine, features=["disputes"], labels=FRAUD, **options)
+    return [row["fraud"] for row in values(table, ["fraud"])]
+
+
+def test_label_warns_of_an_outage_with_stray_events() -> None:
+    hours = [number / 10 + 0.05 for number in range(1, 2400) if not 960 <= number < 1440 or number % 15 == 5]
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows whose window reaches a dip.*4 instead of about 60"):
+        assert label_of_days(hours, [2, 5, 8]) == [20, 1, 20]
+    assert label_of_days(hours, [2, 8]) == [20, 20]
+    assert label_of_days(hours, [2, 5, 8], labels_until=START + timedelta(days=10)) == [20, 1, 20]
+
+
+def test_label_warns_of_too_few_events_to_show_a_hole() -> None:
+    hours = [24.0 * day + hour for day in range(100, 107) for hour in (-1, 1)]
+    with pytest.warns(fg.DataWarning, match="fewer than 20 events"):
+        assert label_of_days(hours, [0, 105]) == [0, 1]
+    assert label_of_days(hours, [0, 105], labels_until=START + timedelta(days=110)) == [0, 1]
+
+
 def test_label_is_null_in_a_hole_of_one_partition(tmp_path: Path) -> None:
     def record(number: int) -> str:
         payload = {"card": number % 2, "ts": (START + timedelta(minutes=10 * number)).isoformat()}

@@ -10,10 +10,11 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use super::dips::{self, RateDip};
 use crate::report::TrainingReport;
 
 /// Among fewer events, chance alone can leave a gap that looks like a hole.
-const EVENTS_MIN: u64 = 20;
+pub(super) const EVENTS_MIN: u64 = 20;
 
 /// What the input shows about the events of a source.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +27,7 @@ pub(super) struct SourceExtent {
     pub(super) holes: Option<FoundHoles>,
     /// The holes of single partitions, which the events of the others may hide.
     pub(super) partition_holes: Vec<Range<Timestamp>>,
+    pub(super) dips: Vec<RateDip>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +69,14 @@ impl SourceExtent {
             let replaced_until = if partition.is_import() { Timestamp::MIN } else { imported_until };
             partition_holes.extend(holes_of(times).into_iter().flat_map(|found| unfilled(found, replaced_until)));
         }
-        Self { newest_event, history_end, import, holes: holes_of(&all_times), partition_holes }
+        Self {
+            newest_event,
+            history_end,
+            import,
+            holes: holes_of(&all_times),
+            partition_holes,
+            dips: dips::find(&all_times),
+        }
     }
 
     fn mean_gap(&self) -> Option<Span> {
@@ -156,13 +165,20 @@ impl KnownTimes {
         if window.end > self.until {
             return WindowKnowledge::Outside;
         }
-        let reached = self.silences.iter().find(|silence| window.start < silence.end && silence.start < window.end);
-        match reached {
+        match self.silence_in(window) {
             Some(silence) => WindowKnowledge::Doubtful(silence.clone()),
             None if window.start < self.from => WindowKnowledge::Outside,
             None => WindowKnowledge::Known,
         }
     }
+
+    pub(super) fn silence_in(&self, period: &Range<Timestamp>) -> Option<&Range<Timestamp>> {
+        self.silences.iter().find(|silence| overlap(silence, period))
+    }
+}
+
+pub(super) fn overlap(one: &Range<Timestamp>, other: &Range<Timestamp>) -> bool {
+    one.start < other.end && other.start < one.end
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
 pub use event_rows::{EventCollector, EventPlace, EventRows};
 pub use facts::{HistoryFacts, PartitionSpan, ViewEvents};
 pub use filter::KeyFilter;
-pub use history::{AcceptedDrafts, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
+pub use history::{AcceptedDrafts, CountedMeasure, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
 pub use import_stages::{ImportStages, ServedImport, import_of};
 pub use in_memory::MemorySpillFile;
 pub use queries::{

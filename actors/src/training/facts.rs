@@ -71,6 +71,8 @@ pub struct HistoryFacts {
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
     /// The times of all events of each partition, if [`super::TrainingHistory::note_all_times`] was called.
     pub event_times: BTreeMap<PartitionId, EventTimeline>,
+    /// Likewise, the times of the rows that the label counts.
+    pub counted_times: EventTimeline,
 }
 
 impl HistoryFacts {
@@ -120,6 +122,9 @@ impl HistoryFacts {
             if times.events() > longest.events() {
                 *longest = times;
             }
+        }
+        if later.counted_times.events() > self.counted_times.events() {
+            self.counted_times = later.counted_times;
         }
     }
 

@@ -267,6 +267,15 @@ struct RowRetention {
     /// A summary of the rows of each view, including those that the filter drops.
     views: Vec<ViewEvents>,
     rows: RowBuckets,
+    /// The times of the rows that a label counts, including those that the filter drops.
+    label: Option<(CountedMeasure, EventTimeline)>,
+}
+
+/// The rows of a view that count for one of its measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CountedMeasure {
+    pub view: usize,
+    pub measure: usize,
 }
 
 impl RowRetention {
@@ -282,6 +291,12 @@ impl RowRetention {
         is_repeated: bool,
     ) {
         self.views[usize::from(row.head.view)].add_row(row);
+        if let Some((CountedMeasure { view, measure }, times)) = &mut self.label
+            && *view == usize::from(row.head.view)
+            && row.head.present >> *measure & 1 == 1
+        {
+            times.add(row.head.ts, 0);
+        }
         if self.filter.as_ref().is_some_and(|filter| !filter.contains(KeyFilter::hash(row.head.view, row.head.hash))) {
             return;
         }
@@ -326,7 +341,6 @@ pub struct TrainingHistory {
     needs_applied_at: bool,
     /// Records without offsets of their own are numbered from this one, in each partition.
     numbering_start: Offset,
-    notes_all_times: bool,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
     retention: RowRetention,
     /// The counts of rounded values from the threads that decode batches, which see each record exactly one time.
@@ -337,6 +351,8 @@ pub struct TrainingHistory {
     row_values: BTreeMap<SourceId, FileRowValues>,
     /// The number of erased records of each source.
     erased: BTreeMap<SourceId, u64>,
+    /// The number of replayed dead letters of each source.
+    replayed: BTreeMap<SourceId, u64>,
     /// Set if the events become the rows of a spine. It only sees the records that are added without a draft.
     pub collector: Option<EventCollector>,
 }
@@ -351,13 +367,13 @@ impl TrainingHistory {
             needs_applied_at: scope.needs_applied_at(&plan),
             plan,
             numbering_start: 0,
-            notes_all_times: false,
             partitions: BTreeMap::new(),
-            retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
+            retention: RowRetention { order: EventOrder::Arrival, filter, views, rows, label: None },
             rounding: BTreeMap::new(),
             current_rows: BTreeMap::new(),
             row_values: BTreeMap::new(),
             erased: BTreeMap::new(),
+            replayed: BTreeMap::new(),
             collector: None,
         }
     }
@@ -372,9 +388,10 @@ impl TrainingHistory {
         self.numbering_start = offset;
     }
 
-    /// Collects [`HistoryFacts::event_times`]. Must be called before any record is added.
-    pub fn note_all_times(&mut self) {
-        self.notes_all_times = true;
+    /// Collects [`HistoryFacts::event_times`] and [`HistoryFacts::counted_times`], for a label. Must be called before
+    /// any record is added.
+    pub fn note_all_times(&mut self, counted: CountedMeasure) {
+        self.retention.label = Some((counted, EventTimeline::default()));
     }
 
     /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
@@ -440,7 +457,7 @@ impl TrainingHistory {
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
             backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
             timeline: EventTimeline::default(),
-            all_times: self.notes_all_times.then(EventTimeline::default),
+            all_times: self.retention.label.is_some().then(EventTimeline::default),
             advances: Vec::new(),
             open: Vec::new(),
             next_arrival: None,
@@ -473,6 +490,7 @@ impl TrainingHistory {
             first_read.is_some_and(|first| first <= original)
         });
 
+        self.count_replay(partition, record.admit);
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
         self.add_implied_delete(partition, &record, applied_at)?;
         self.add_record(partition, record.offset, applied_at, is_repeated, |rows, decoder, inspect| {
@@ -515,6 +533,7 @@ impl TrainingHistory {
         event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
+        self.count_replay(partition, event.admit);
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
         let is_repeated = false;
         self.add_record(partition, event.offset, applied_at, is_repeated, |rows, decoder, inspect| {
@@ -634,6 +653,20 @@ impl TrainingHistory {
         advanced.map(|(id, partition)| (*id, std::mem::take(&mut partition.advances)))
     }
 
+    /// Imports and the order of time admit every record, so their mark does not show a replay.
+    #[inline]
+    fn count_replay(&mut self, partition: PartitionId, is_admitted: bool) {
+        if is_admitted && self.retention.order == EventOrder::Arrival && !partition.is_import() {
+            *self.replayed.entry(partition.source()).or_default() += 1;
+        }
+    }
+
+    /// The number of replayed dead letters among the records of a source.
+    #[must_use]
+    pub fn replayed(&self, source: SourceId) -> u64 {
+        self.replayed.get(&source).copied().unwrap_or(0)
+    }
+
     /// Ends the reading of records.
     ///
     /// # Errors
@@ -643,6 +676,7 @@ impl TrainingHistory {
         self.spill_if_full()?;
 
         let mut facts = HistoryFacts { views: self.retention.views, erased: self.erased, ..HistoryFacts::default() };
+        facts.counted_times = self.retention.label.map(|(_, times)| times).unwrap_or_default();
         for (id, mut partition) in self.partitions {
             let mut counters = partition.decoder.position().counters.clone();
             if partition.decoder.source_plan().repeats_parent() {

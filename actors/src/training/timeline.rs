@@ -68,7 +68,7 @@ impl EventTimeline {
     }
 
     /// The times and the number of the events in each bucket, in ascending order.
-    pub fn runs(&self) -> impl Iterator<Item = (TimeRange, u64)> {
+    pub fn runs(&self) -> impl Iterator<Item = (TimeRange, u64)> + Clone {
         self.buckets.values().map(|bucket| (TimeRange { oldest: bucket.first.0, newest: bucket.last }, bucket.events))
     }
 

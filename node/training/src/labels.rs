@@ -4,24 +4,23 @@
 //! Each label is a further pass over the events, as happened, with a read at the end of its window. Until the source is
 //! complete beyond that end, the label is null, because a 0 would pass for a known outcome.
 
-mod dips;
+mod doubts;
 mod known_times;
+mod warnings;
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
+use featuregrid_actors::training::{CountedMeasure, TrainingMode, VisibilityCutoff};
 use featuregrid_base::clock;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, QualifiedName, ServiceResult, Window, WindowShift};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::time::holes::HOLE_MIN;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use self::dips::RateDip;
-use self::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge, overlap};
+use self::known_times::{KnownTimes, SourceExtent, WindowKnowledge};
+use self::warnings::LabelWarnings;
 use crate::checks::HistoryChecks;
 use crate::events::EventInput;
 use crate::progress::TrainingProgress;
@@ -97,31 +96,10 @@ impl TrainingLabel {
         starts.collect()
     }
 
-    /// A warning if events may be missing in the `windows` of the rows that have a label, although they reach no silence.
-    fn doubt_about_rate(
-        &self,
-        extent: &SourceExtent,
-        known: &KnownTimes,
-        windows: impl Iterator<Item = Range<Timestamp>>,
-    ) -> Option<String> {
-        let (name, source) = (&self.name, &self.plan.sources[self.source].name);
-        let advice = "add the missing events, or confirm with --labels-until that there are none";
-        if extent.holes.is_none() {
-            let all = windows.reduce(|all, window| all.start.min(window.start)..all.end.max(window.end))?;
-            return (all.end - all.start > HOLE_MIN).then(|| format!(
-                "the label `{name}` may be too low: `{source}` has fewer than {EVENTS_MIN} events from {} on, which are too few to show whether some are missing; {advice}",
-                all.start
-            ));
-        }
-
-        // The edge of a silence has few events too, but those are not in doubt.
-        let dips = Vec::from_iter(extent.dips.iter().filter(|dip| known.silence_in(&dip.period).is_none()));
-        let mut reached = windows.filter_map(|window| dips.iter().find(|dip| overlap(&dip.period, &window)));
-        let RateDip { period: Range { start, end }, events, usual_events } = reached.next()?;
-        Some(format!(
-            "the label `{name}` may be too low in {} rows whose window reaches a dip in the events of `{source}`, such as {events} instead of about {usual_events} from {start} to {end}; {advice}",
-            1 + reached.count()
-        ))
+    fn counted_measure(&self, plan: &Plan) -> CountedMeasure {
+        let view = &plan.views[self.result.view];
+        let feature = &view.features[self.result.result];
+        CountedMeasure { view: self.result.view, measure: view.ladders[feature.ladder].columns[feature.column].measure }
     }
 }
 
@@ -191,18 +169,10 @@ impl LabelJob<'_> {
         set.report.unknown_labels.push((name.clone(), unknown));
 
         warnings.extend(report.warnings);
-        let mut silences = starts.iter().filter_map(|start| match known.of(&window(*start)) {
-            WindowKnowledge::Doubtful(silence) => Some(silence),
-            WindowKnowledge::Known | WindowKnowledge::Outside => None,
-        });
-        if let Some(Range { start, end }) = silences.next() {
-            let period =
-                if start == Timestamp::MIN { format!("before {end}") } else { format!("from {start} to {end}") };
-            warnings.push(format!(
-                "the label `{name}` is null in {} rows whose window reaches a long silence of `{}`, such as the time {period}; add the missing events, or confirm with --labels-until that there are none",
-                1 + silences.count(),
-                source.name
-            ));
+        let describe = LabelWarnings { label: name, source: &source.name, extent: &extent, known: &known };
+        let windows = starts.iter().map(|start| window(*start));
+        if let Some(warning) = describe.about_silences(windows.clone()) {
+            warnings.push(warning);
         } else if history_end.is_some_and(|end| end < awaited) {
             warnings.push(format!(
                 "the label `{name}` is null in all rows, because the event history of `{}` does not reach the end of any window yet; use --wait 10m",
@@ -215,9 +185,10 @@ impl LabelJob<'_> {
             ));
         }
         if self.until.is_none() {
-            let windows = starts.iter().map(|start| window(*start));
-            let labelled = windows.filter(|window| known.of(window) == WindowKnowledge::Known);
-            warnings.extend(label.doubt_about_rate(&extent, &known, labelled));
+            warnings.extend(describe.about_doubts(windows));
+        }
+        if unknown < starts.len() {
+            warnings.extend(describe.about_left_out_records());
         }
         warnings.retain(|warning| !set.report.warnings.contains(warning));
         set.report.warnings.extend(warnings);
@@ -246,6 +217,7 @@ impl LabelJob<'_> {
             ..self.options.clone().for_spine(&set.spine)
         };
         let Self { events, progress, .. } = *self;
-        TrainingJob { plan, earlier: &[], events, options, progress, purpose: JobPurpose::Label }.run(spine)
+        let purpose = JobPurpose::Label(label.counted_measure(plan));
+        TrainingJob { plan, earlier: &[], events, options, progress, purpose }.run(spine)
     }
 }

@@ -55,8 +55,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::{
-    EventOrder, KeyBuckets, QueryHandler, ReplayCounts, ResultBatch, TrainingHistory, TrainingMode, TrainingPart,
-    TrainingReplay,
+    CountedMeasure, EventOrder, KeyBuckets, QueryHandler, ReplayCounts, ResultBatch, TrainingHistory, TrainingMode,
+    TrainingPart, TrainingReplay,
 };
 use featuregrid_files::input::{TableNotation, ZoneScope};
 use featuregrid_files::schemas::RegistryClient;
@@ -172,7 +172,7 @@ enum JobPurpose {
     /// The events of all keys are replayed to count their duplicates, and values need not fit the columns of a table.
     Evaluation,
     /// The times of all events are noted, to find holes among them.
-    Label,
+    Label(CountedMeasure),
 }
 
 /// One reading of the events, for some queries of a round.
@@ -272,8 +272,8 @@ impl TrainingJob<'_> {
         let buckets = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks) + places.bytes());
         let filter = (self.purpose != JobPurpose::Evaluation).then(|| queries.filter());
         let mut history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, buckets);
-        if self.purpose == JobPurpose::Label {
-            history.note_all_times();
+        if let JobPurpose::Label(counted) = self.purpose {
+            history.note_all_times(counted);
         }
 
         // Find the event files that the queries need, and the looked-up values for the events of derived sources.
@@ -296,7 +296,7 @@ impl TrainingJob<'_> {
         // `facts` describes the input, such as its partitions and its missing events. Fail if a query refers to a
         // partition that was not read, and then complete the queries with their clocks and these facts.
         let (rows, mut event_totals) = sink.finish()?;
-        if self.purpose == JobPurpose::Label {
+        if matches!(self.purpose, JobPurpose::Label(_)) {
             // A hole may begin before the events that were read.
             for (partition, time) in events::newest_unread(plan, self.events, queries.scope(), &groups)? {
                 event_totals.facts.event_times.entry(partition).or_default().add(time, 0);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::bail;
 use featuregrid_actors::training::{EventTimeline, PartitionSpan, ReplayCounts, TrainingMode};
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,10 @@ pub struct TrainingReport {
     pub(crate) partitions: BTreeMap<PartitionId, PartitionSpan>,
     /// For a label, the times of the events that were read of each partition.
     pub(crate) event_times: BTreeMap<PartitionId, EventTimeline>,
+    /// For a label, the times of the events that it counts.
+    pub(crate) counted_times: EventTimeline,
+    /// By source, the late records and dead letters that the event history lacks.
+    pub(crate) left_out: BTreeMap<SourceId, u64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -69,7 +73,7 @@ impl TrainingTotals {
             pass.facts.uncount(&mut pass.findings.records, &all.facts);
             all.append(pass);
         }
-        let EventTotals { facts, findings: EventFindings { records, files } } = all;
+        let EventTotals { facts, findings: EventFindings { records, files, left_out } } = all;
         let counters = facts.counters();
 
         let mut lines = definition::warnings(plan);
@@ -102,6 +106,8 @@ impl TrainingTotals {
             unknown_labels: Vec::new(),
             partitions: facts.partitions,
             event_times: facts.event_times,
+            counted_times: facts.counted_times,
+            left_out,
         })
     }
 }

@@ -1,7 +1,9 @@
 """Spines that are made from events equal what pushes return, and labels equal those of DuckDB."""
 
 import json
+import os
 import random
+import subprocess
 from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
@@ -210,7 +212,7 @@ def label_of_days(hours: list[float], days: list[int], **options: Any) -> list[A
 
 def test_label_warns_of_an_outage_with_stray_events() -> None:
     hours = [number / 10 + 0.05 for number in range(1, 2400) if not 960 <= number < 1440 or number % 15 == 5]
-    with pytest.warns(fg.DataWarning, match="too low in 1 rows whose window reaches a dip.*4 instead of about 60"):
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows whose window reaches a dip.*16 instead of about 240"):
         assert label_of_days(hours, [2, 5, 8]) == [20, 1, 20]
     assert label_of_days(hours, [2, 8]) == [20, 20]
     assert label_of_days(hours, [2, 5, 8], labels_until=START + timedelta(days=10)) == [20, 1, 20]
@@ -223,13 +225,67 @@ def test_label_warns_of_too_few_events_to_show_a_hole() -> None:
     assert label_of_days(hours, [0, 105], labels_until=START + timedelta(days=110)) == [0, 1]
 
 
-def test_label_is_null_in_a_hole_of_one_partition(tmp_path: Path) -> None:
+def test_label_warning_names_the_longest_silence_first() -> None:
+    hours = [hour / 10 + 0.05 for hour in range(4800) if not (960 <= hour < 1200 or 2400 <= hour < 3360)]
+    with pytest.warns(fg.DataWarning, match="null in 2 rows.*: from 2024-01-10T23:57.*, from 2024-01-04T23:57"):
+        assert label_of_days(hours, [2, 4, 12]) == [20, None, None]
+
+
+@pytest.mark.parametrize("place", ["view", "feature"])
+def test_label_warns_of_a_gap_in_the_events_that_its_condition_takes(place: str) -> None:
+    on_view, on_feature = ("where: card == 0, ", "") if place == "view" else ("", "where: card == 0, ")
+    definitions = DEFINITIONS.replace("fields: { card: card }", "fields: { card: { path: card, type: int } }").replace(
+        "chargebacks, features: { count: { ", f"chargebacks, {on_view}features: {{ count: {{ {on_feature}"
+    )
+    times = [START + timedelta(minutes=10 * number + 1) for number in range(3000)]
+    chargebacks = pd.DataFrame({"card": [int(5 <= (it - START).days < 10) for it in times], "ts": times})
+    spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day) for day in (2, 7)]})
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*none from 2024-01-05T23:51"):
+        fg.evaluate(definitions, {"chargebacks": chargebacks}, spine, features=["disputes"], labels=FRAUD)
+
+
+def test_label_warns_of_late_outcomes_until_they_are_replayed() -> None:
+    start = datetime.now(timezone.utc) - timedelta(hours=2)
+    paid = payments(100, start=start)
+    late = paid[:10].assign(id="late " + paid.id[:10], ts=paid.ts[:10] + timedelta(milliseconds=1))
+    options: dict[str, Any] = {"features": ["spend:recent"], "labels": {"next": "spend:recent"}, "wait": PATIENCE}
+    spine = pd.DataFrame({"card": range(6), "as_of": paid.ts[5] + timedelta(microseconds=1)})
+    with fg.LocalNode(DEFINITIONS, timeout=PATIENCE) as grid:
+
+        def total() -> int:
+            # A row of the present makes the training set wait for the newest records.
+            rows = pd.concat([spine, spine[:1].assign(as_of=datetime.now(timezone.utc))])
+            return int(fg.training_set(grid, grid.store, rows, known="as-happened", **options)["next"][:6].sum())
+
+        grid.push_many("payments", values(paid, list(paid)))
+        assert grid.push_many("payments", values(late, list(late))).late == 10
+        with pytest.warns(fg.DataWarning, match="10 records of `payments` were late or dead letters"):
+            before = total()
+        subprocess.run([os.environ["FEATUREGRID_PROGRAM"], "dlq", "replay", "--address", grid.address], check=True)
+        assert total() > before
+
+
+def two_partitions(folder: Path, missing: range) -> Path:
+    """A chargeback every ten minutes, in turn for two partitions. The first lacks those with these numbers."""
+
     def record(number: int) -> str:
         payload = {"card": number % 2, "ts": (START + timedelta(minutes=10 * number)).isoformat()}
         return json.dumps({"partition": number % 2, "offset": number, "payload": payload}) + "\n"
 
-    file = tmp_path / "chargebacks.jsonl"
-    file.write_text("".join(record(number) for number in range(1000) if number % 2 or not 300 < number < 600))
+    file = folder / "chargebacks.jsonl"
+    file.write_text("".join(record(number) for number in range(1000) if number % 2 or number not in missing))
+    return file
+
+
+def test_label_warns_of_a_partition_that_stays_quiet(tmp_path: Path) -> None:
+    file = two_partitions(tmp_path, missing=range(300, 1000))
+    spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day, minutes=1) for day in (1, 3)]})
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*none in partition 0 from 2024-01-03"):
+        fg.evaluate(DEFINITIONS, {"chargebacks": file}, spine, features=["disputes"], labels=FRAUD)
+
+
+def test_label_is_null_in_a_hole_of_one_partition(tmp_path: Path) -> None:
+    file = two_partitions(tmp_path, missing=range(301, 600))
     spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day, minutes=1) for day in (1, 3, 5)]})
     with pytest.warns(fg.DataWarning, match="null in 1 rows whose window reaches a long silence"):
         table = fg.evaluate(DEFINITIONS, {"chargebacks": file}, spine, features=["disputes"], labels=FRAUD)

@@ -18,6 +18,8 @@ pub enum InputPiece<'p> {
     Partition(PartitionId, Option<PartitionStart>),
     /// The input lacks events of this source, of which none is newer than this time.
     Missing(SourceId, Timestamp),
+    /// An event history lacks this many records of the source, because they were late or dead letters.
+    LeftOut(SourceId, u64),
     Warning {
         path: PathBuf,
         text: String,
@@ -58,6 +60,10 @@ impl<'p> EventFeed<'_, 'p> {
 
     pub fn missing(&mut self, source: SourceId, newest: Timestamp) -> anyhow::Result<()> {
         (self.send)(InputPiece::Missing(source, newest))
+    }
+
+    pub fn left_out(&mut self, source: SourceId, records: u64) -> anyhow::Result<()> {
+        (self.send)(InputPiece::LeftOut(source, records))
     }
 
     pub fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {

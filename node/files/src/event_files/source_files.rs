@@ -34,7 +34,10 @@ impl SourceFiles<'_> {
             match piece {
                 InputPiece::Records(block) => take(&block)?,
                 InputPiece::Warning { path, text } => _ = warnings.entry(text).or_insert(path),
-                InputPiece::Order(_) | InputPiece::Partition(..) | InputPiece::Missing(..) => {}
+                InputPiece::Order(_)
+                | InputPiece::Partition(..)
+                | InputPiece::Missing(..)
+                | InputPiece::LeftOut(..) => {}
             }
             Ok(())
         };

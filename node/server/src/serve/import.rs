@@ -225,7 +225,9 @@ fn check_interval(
 ) -> Result<(), ClassifiedError> {
     let source = &request.source;
     let problem = match earlier.map(ImportedPast::until) {
-        None if from > Timestamp::MIN => format!("`{source}` has no import yet; omit --from"),
+        None if from > Timestamp::MIN => format!(
+            "`{source}` has no import yet, and a first one replaces all events before --until, also those of the topic; export the whole past, and omit --from"
+        ),
         Some(end) if from > end => format!(
             "the import of `{source}` ends at {end}, so no import would have the time from there to --from {from}; use --append, or --from {end}"
         ),

@@ -14,6 +14,7 @@ use featuregrid_archive::{HistoryReader, ListedHistoryFile};
 use featuregrid_files::event_files::EventFeed;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
@@ -108,6 +109,12 @@ impl HistoryGroup {
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
                 self.report_missing(Path::new(&file.location), footer.to.next, footer.to.max, cause, feed)?;
+            }
+            // An import makes up for the records of its time.
+            let imported_until = self.source(feed).past.import.as_ref().map(ImportedPast::until);
+            let left_out = footer.late + footer.dead_lettered;
+            if left_out > 0 && imported_until.is_none_or(|until| footer.to.max.max(footer.to.logged) >= until) {
+                feed.left_out(partition.source(), left_out)?;
             }
             previous_end = Some(footer.to);
             file.send(partition.source(), feed)?;

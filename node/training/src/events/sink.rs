@@ -30,6 +30,8 @@ pub(crate) struct EventFindings {
     pub(crate) records: InputReport,
     /// Warnings about whole files, each with the first file to which it applies.
     pub(crate) files: BTreeMap<String, String>,
+    /// By source, the late records and dead letters that the event history lacks, and that were not replayed.
+    pub(crate) left_out: BTreeMap<SourceId, u64>,
 }
 
 /// The statistics and warnings of one pass over the events.
@@ -46,6 +48,11 @@ impl EventTotals {
         self.findings.records.append(later.findings.records);
         for (warning, file) in later.findings.files {
             self.findings.files.entry(warning).or_insert(file);
+        }
+        // Only the passes of a label use these, and they read the same files.
+        for (source, records) in later.findings.left_out {
+            let known = self.findings.left_out.entry(source).or_default();
+            *known = records.max(*known);
         }
     }
 }
@@ -144,6 +151,7 @@ impl<'a> EventSink<'a> {
             InputPiece::Missing(source, newest) => {
                 self.missing.extend(self.receivers(source).into_iter().map(|receiver| (receiver, newest)))
             }
+            InputPiece::LeftOut(source, records) => *self.findings.left_out.entry(source).or_default() += records,
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
             }
@@ -187,6 +195,10 @@ impl<'a> EventSink<'a> {
         for (source, warning) in self.history.warnings_about_changes() {
             let place = format!("source `{}`", self.plan().sources[source].name);
             self.findings.files.insert(warning, place);
+        }
+
+        for (source, records) in &mut self.findings.left_out {
+            *records = records.saturating_sub(self.history.replayed(*source));
         }
 
         let (rows, mut facts) = self.history.finish()?;

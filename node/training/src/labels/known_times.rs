@@ -4,13 +4,13 @@
 use std::ops::Range;
 
 use featuregrid_actors::training::EventTimeline;
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::dips::{self, RateDip};
+use super::doubts::{self, DoubtfulPeriod};
 use crate::report::TrainingReport;
 
 /// Among fewer events, chance alone can leave a gap that looks like a hole.
@@ -27,7 +27,11 @@ pub(super) struct SourceExtent {
     pub(super) holes: Option<FoundHoles>,
     /// The holes of single partitions, which the events of the others may hide.
     pub(super) partition_holes: Vec<Range<Timestamp>>,
-    pub(super) dips: Vec<RateDip>,
+    /// The events that pass the conditions of the label's view and feature.
+    pub(super) counted_events: u64,
+    pub(super) doubts: Vec<DoubtfulPeriod>,
+    /// The late records and dead letters, which no label counts.
+    pub(super) left_out: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,19 +67,28 @@ impl SourceExtent {
         let mut all_times = EventTimeline::default();
         timelines.clone().for_each(|(_, times)| all_times.merge(times));
 
+        let of_source = all_times.holes();
+        let topic_partitions = timelines.clone().filter(|(partition, _)| !partition.is_import());
+        let mut doubts = doubts::of_events(&report.counted_times, of_source.times);
+        doubts.extend(quiet_partitions(topic_partitions));
+
         let mut partition_holes = Vec::new();
         let imported_until = plan.sources[root].past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
         for (partition, times) in timelines {
             let replaced_until = if partition.is_import() { Timestamp::MIN } else { imported_until };
             partition_holes.extend(holes_of(times).into_iter().flat_map(|found| unfilled(found, replaced_until)));
         }
+
+        let of_history = [root, source].into_iter().filter_map(|id| report.left_out.get(&id).copied()).max();
         Self {
             newest_event,
             history_end,
             import,
-            holes: holes_of(&all_times),
+            holes: (of_source.events >= EVENTS_MIN).then_some(of_source),
             partition_holes,
-            dips: dips::find(&all_times),
+            counted_events: report.counted_times.events(),
+            doubts,
+            left_out: of_history.unwrap_or(0) + report.counters.late,
         }
     }
 
@@ -103,6 +116,25 @@ impl SourceExtent {
     }
 }
 
+/// The times for which a partition of a topic begins later or ends earlier than the others.
+fn quiet_partitions<'a>(partitions: impl Iterator<Item = (&'a PartitionId, &'a EventTimeline)>) -> Vec<DoubtfulPeriod> {
+    let mut all_times = EventTimeline::default();
+    let mut used = Vec::new();
+    for (partition, times) in partitions.filter(|(_, times)| times.events() > 0) {
+        all_times.merge(times);
+        used.push((partition.number(), times.holes()));
+    }
+
+    let of_topic = all_times.holes();
+    let Some(topic_gap) = of_topic.mean_gap else { return Vec::new() };
+    let even_gap = Span(topic_gap.0.saturating_mul(used.len() as i64));
+    let doubts = used.into_iter().flat_map(|(number, own)| {
+        let mean_gap = own.mean_gap.filter(|_| own.events >= EVENTS_MIN).unwrap_or(even_gap);
+        doubts::of_partition(number, own.times, mean_gap, of_topic.times)
+    });
+    doubts.collect()
+}
+
 fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
     (times.events() >= EVENTS_MIN).then(|| times.holes())
 }
@@ -122,13 +154,13 @@ pub(super) struct KnownTimes {
     silences: Vec<Range<Timestamp>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WindowKnowledge {
     Known,
     /// The window reaches beyond the events, on either side.
     Outside,
-    /// The window reaches into this long silence.
-    Doubtful(Range<Timestamp>),
+    /// The window reaches into a long silence.
+    Doubtful,
 }
 
 impl KnownTimes {
@@ -165,15 +197,17 @@ impl KnownTimes {
         if window.end > self.until {
             return WindowKnowledge::Outside;
         }
-        match self.silence_in(window) {
-            Some(silence) => WindowKnowledge::Doubtful(silence.clone()),
-            None if window.start < self.from => WindowKnowledge::Outside,
-            None => WindowKnowledge::Known,
+        if self.silences_in(window).next().is_some() {
+            WindowKnowledge::Doubtful
+        } else if window.start < self.from {
+            WindowKnowledge::Outside
+        } else {
+            WindowKnowledge::Known
         }
     }
 
-    pub(super) fn silence_in(&self, period: &Range<Timestamp>) -> Option<&Range<Timestamp>> {
-        self.silences.iter().find(|silence| overlap(silence, period))
+    pub(super) fn silences_in(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &Range<Timestamp>> {
+        self.silences.iter().filter(|silence| overlap(silence, period))
     }
 }
 
@@ -185,29 +219,18 @@ pub(super) fn overlap(one: &Range<Timestamp>, other: &Range<Timestamp>) -> bool 
 mod tests {
     use featuregrid_protocol::time::holes::HoleFinder;
 
-    use self::Verdict::{Doubtful, Known, Outside};
+    use super::WindowKnowledge::{Doubtful, Known, Outside};
     use super::*;
-
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    enum Verdict {
-        Known,
-        Outside,
-        Doubtful,
-    }
 
     fn hour(number: i64) -> Timestamp {
         Timestamp(0) + Span::seconds(3600 * number)
     }
 
     /// The knowledge about the windows of ten hours that begin at these hours.
-    fn knowledge<const N: usize>(extent: &SourceExtent, stated: Option<i64>, starts: [i64; N]) -> [Verdict; N] {
+    fn knowledge<const N: usize>(extent: &SourceExtent, stated: Option<i64>, starts: [i64; N]) -> [WindowKnowledge; N] {
         let window = |start: i64| hour(start)..hour(start + 10);
         let known = KnownTimes::new(extent, stated.map(hour), &window(starts[0])).unwrap();
-        starts.map(|start| match known.of(&window(start)) {
-            WindowKnowledge::Known => Known,
-            WindowKnowledge::Outside => Outside,
-            WindowKnowledge::Doubtful(_) => Doubtful,
-        })
+        starts.map(|start| known.of(&window(start)))
     }
 
     /// Files with ten events in each of these hours.
@@ -240,7 +263,7 @@ mod tests {
         assert_eq!(knowledge(&files, None, [-25, -1, 0]), [Doubtful, Doubtful, Known]);
 
         let long_windows = KnownTimes::new(&files, None, &(hour(-25)..hour(25))).unwrap();
-        assert_eq!(long_windows.of(&(hour(-1)..hour(49))), WindowKnowledge::Outside);
+        assert_eq!(long_windows.of(&(hour(-1)..hour(49))), Outside);
     }
 
     #[test]

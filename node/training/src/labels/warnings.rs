@@ -1,0 +1,117 @@
+//! Tells the user why a label is null, or may be too low.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::holes::HOLE_MIN;
+
+use super::doubts::DoubtfulPeriod;
+use super::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge, overlap};
+
+const ADVICE: &str = "add the missing events, or confirm with --labels-until that there are none";
+/// A warning names at most this many periods.
+const LISTED_MAX: usize = 5;
+
+pub(super) struct LabelWarnings<'a> {
+    pub(super) label: &'a str,
+    pub(super) source: &'a str,
+    pub(super) extent: &'a SourceExtent,
+    pub(super) known: &'a KnownTimes,
+}
+
+impl LabelWarnings<'_> {
+    /// `windows` are those of all rows.
+    pub(super) fn about_silences(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
+        let Self { label, source, known, .. } = self;
+        let mut rows = 0;
+        let mut reached = BTreeSet::new();
+        for window in windows.filter(|window| matches!(known.of(window), WindowKnowledge::Doubtful)) {
+            rows += 1;
+            reached.extend(known.silences_in(&window).map(|silence| (silence.start, silence.end)));
+        }
+
+        let describe = |(start, end): (Timestamp, Timestamp)| {
+            let text = if start == Timestamp::MIN { format!("before {end}") } else { format!("from {start} to {end}") };
+            (start..end, text)
+        };
+        let silences = list_longest(reached.into_iter().map(describe).collect())?;
+        Some(format!(
+            "the label `{label}` is null in {rows} rows whose window reaches a long silence of `{source}` or of one of its partitions: {silences}; {ADVICE}"
+        ))
+    }
+
+    /// Warns if events may be missing in the windows of the rows that have a label.
+    pub(super) fn about_doubts(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
+        let Self { label, source, extent, known } = self;
+        let labelled = windows.filter(|window| known.of(window) == WindowKnowledge::Known);
+        if extent.counted_events < EVENTS_MIN {
+            let all = labelled.reduce(|all, window| all.start.min(window.start)..all.end.max(window.end))?;
+            let start = all.start;
+            return (all.end - start > HOLE_MIN).then(|| format!(
+                "the label `{label}` may be too low: it counts fewer than {EVENTS_MIN} events of `{source}` from {start} on, which are too few to show whether some are missing; {ADVICE}"
+            ));
+        }
+
+        // The edge of a silence has few events too, but those are not in doubt.
+        let is_edge = |doubt: &&DoubtfulPeriod| {
+            let Range { start, end } = doubt.period;
+            known.silences_in(&doubt.period).any(|it| it.start < start + HOLE_MIN && end - HOLE_MIN < it.end)
+        };
+        let doubts = Vec::from_iter(extent.doubts.iter().filter(|doubt| !is_edge(doubt)));
+        let mut rows = 0;
+        let mut reached = BTreeSet::new();
+        for window in labelled {
+            let mut own = (0..doubts.len()).filter(|at| overlap(&doubts[*at].period, &window)).peekable();
+            rows += usize::from(own.peek().is_some());
+            reached.extend(own);
+        }
+
+        let describe = |at: usize| (doubts[at].period.clone(), doubts[at].to_string());
+        let periods = list_longest(reached.into_iter().map(describe).collect())?;
+        Some(format!(
+            "the label `{label}` may be too low in {rows} rows whose window reaches a dip in the events that it counts of `{source}`: {periods}; {ADVICE}"
+        ))
+    }
+
+    pub(super) fn about_left_out_records(&self) -> Option<String> {
+        let Self { label, source, extent: SourceExtent { left_out, .. }, .. } = self;
+        (*left_out > 0).then(|| format!(
+            "the label `{label}` may be too low, because {left_out} records of `{source}` were late or dead letters, and are not counted; admit them with `featuregrid dlq replay`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`"
+        ))
+    }
+}
+
+/// Joins the descriptions of the longest periods, without those that overlap a longer one. `None` if there are none.
+fn list_longest(mut periods: Vec<(Range<Timestamp>, String)>) -> Option<String> {
+    periods.sort_by_key(|(period, _)| Reverse(period.end - period.start));
+    let mut distinct: Vec<(Range<Timestamp>, String)> = Vec::new();
+    for (period, text) in periods {
+        if !distinct.iter().any(|(longer, _)| overlap(longer, &period)) {
+            distinct.push((period, text));
+        }
+    }
+
+    let unlisted = distinct.len().saturating_sub(LISTED_MAX);
+    let mut texts = Vec::from_iter(distinct.into_iter().take(LISTED_MAX).map(|(_, text)| text));
+    texts.extend((unlisted > 0).then(|| format!("and {unlisted} shorter ones")));
+    (!texts.is_empty()).then(|| texts.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn longest_periods_come_first_without_their_parts() {
+        let list = |periods: &[Range<i64>]| {
+            let describe = |it: &Range<i64>| (Timestamp(it.start)..Timestamp(it.end), format!("{it:?}"));
+            list_longest(periods.iter().map(describe).collect())
+        };
+        assert_eq!(list(&[]), None);
+        assert_eq!(list(&[0..1, 5..9, 6..7]).unwrap(), "5..9, 0..1");
+        let many = Vec::from_iter((0..7).map(|number| number..number + 1));
+        assert_eq!(list(&many).unwrap(), "0..1, 1..2, 2..3, 3..4, 4..5, and 2 shorter ones");
+    }
+}

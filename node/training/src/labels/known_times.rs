@@ -15,6 +15,8 @@ use crate::report::TrainingReport;
 
 /// Among fewer events, chance alone can leave a gap that looks like a hole.
 pub(super) const EVENTS_MIN: u64 = 20;
+/// Chance explains a gap of hours in which fewer events were to be expected.
+const EXPECTED_EVENTS_MIN: f64 = 12.0;
 
 /// What the input shows about the events of a source.
 #[derive(Clone, Debug, Default)]
@@ -67,9 +69,8 @@ impl SourceExtent {
         let mut all_times = EventTimeline::default();
         timelines.clone().for_each(|(_, times)| all_times.merge(times));
 
-        let of_source = all_times.holes();
         let topic_partitions = timelines.clone().filter(|(partition, _)| !partition.is_import());
-        let mut doubts = doubts::of_events(&report.counted_times, of_source.times);
+        let mut doubts = doubts::of_events(&report.counted_times, all_times.holes().times);
         doubts.extend(quiet_partitions(topic_partitions));
 
         let mut partition_holes = Vec::new();
@@ -84,7 +85,7 @@ impl SourceExtent {
             newest_event,
             history_end,
             import,
-            holes: (of_source.events >= EVENTS_MIN).then_some(of_source),
+            holes: holes_of(&all_times),
             partition_holes,
             counted_events: report.counted_times.events(),
             doubts,
@@ -136,7 +137,20 @@ fn quiet_partitions<'a>(partitions: impl Iterator<Item = (&'a PartitionId, &'a E
 }
 
 fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
-    (times.events() >= EVENTS_MIN).then(|| times.holes())
+    let mut found = (times.events() >= EVENTS_MIN).then(|| times.holes())?;
+    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times));
+    Some(found)
+}
+
+/// Whether a gap of less than a day is natural at the rate of the day before or after it, as on a slow weekend.
+fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &EventTimeline) -> bool {
+    let length = gap.end - gap.start;
+    let expected_at_rate_of = |day: Range<Timestamp>| {
+        let runs = times.runs().filter(|(run, _)| day.start <= run.newest && run.oldest <= day.end);
+        runs.map(|(_, events)| events).sum::<u64>() as f64 * length.0 as f64 / HOLE_MIN.0 as f64
+    };
+    let is_quiet = |day| expected_at_rate_of(day) < EXPECTED_EVENTS_MIN;
+    length < HOLE_MIN && (is_quiet(gap.start - HOLE_MIN..gap.start) || is_quiet(gap.end..gap.end + HOLE_MIN))
 }
 
 /// What remains of the holes of a partition whose events an import has replaced up to this time.
@@ -246,6 +260,17 @@ mod tests {
         let files = files_of((0..=50).chain(80..200));
         assert_eq!(knowledge(&files, None, [40, 41, 79, 80]), [Known, Doubtful, Doubtful, Known]);
         assert_eq!(knowledge(&files, Some(200), [60]), [Known]);
+    }
+
+    #[test]
+    fn gap_of_hours_is_a_hole_only_between_busy_days() {
+        let holes = |hours: &mut dyn Iterator<Item = i64>| {
+            let mut times = EventTimeline::default();
+            hours.flat_map(|number| [hour(number); 3]).for_each(|time| times.add(time, 0));
+            holes_of(&times).unwrap().holes
+        };
+        assert_eq!(holes(&mut (0..=200).chain(212..400)), vec![hour(200)..hour(212); 1]);
+        assert!(holes(&mut (0..=200).chain([212, 224, 236]).chain(248..400)).is_empty());
     }
 
     #[test]

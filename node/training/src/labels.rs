@@ -184,11 +184,12 @@ impl LabelJob<'_> {
                 source.name, label.window
             ));
         }
-        if self.until.is_none() {
-            warnings.extend(describe.about_doubts(windows));
-        }
         if unknown < starts.len() {
-            warnings.extend(describe.about_left_out_records());
+            warnings.extend(describe.about_late_records());
+            if self.until.is_none() {
+                warnings.extend(describe.about_unusable_records());
+                warnings.extend(describe.about_doubts(windows));
+            }
         }
         warnings.retain(|warning| !set.report.warnings.contains(warning));
         set.report.warnings.extend(warnings);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::bail;
 use featuregrid_actors::training::{EventTimeline, PartitionSpan, ReplayCounts, TrainingMode};
+use featuregrid_files::event_files::LeftOutRecords;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -39,7 +40,7 @@ pub struct TrainingReport {
     /// For a label, the times of the events that it counts.
     pub(crate) counted_times: EventTimeline,
     /// By source, the late records and dead letters that the event history lacks.
-    pub(crate) left_out: BTreeMap<SourceId, u64>,
+    pub(crate) left_out: BTreeMap<SourceId, LeftOutRecords>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -259,9 +259,10 @@ def test_label_warns_of_late_outcomes_until_they_are_replayed() -> None:
 
         grid.push_many("payments", values(paid, list(paid)))
         assert grid.push_many("payments", values(late, list(late))).late == 10
-        with pytest.warns(fg.DataWarning, match="10 records of `payments` were late or dead letters"):
+        with pytest.warns(fg.DataWarning, match="10 records of `payments` were late"):
             before = total()
-        subprocess.run([os.environ["FEATUREGRID_PROGRAM"], "dlq", "replay", "--address", grid.address], check=True)
+        replay = ["dlq", "replay", "--reason", "late", "--address", grid.address]
+        subprocess.run([os.environ["FEATUREGRID_PROGRAM"], *replay], check=True)
         assert total() > before
 
 

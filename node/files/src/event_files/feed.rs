@@ -6,6 +6,7 @@ use featuregrid_actors::training::{EventOrder, PartitionStart, TrainingMode};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::block::{BlockRows, RecordBlock, SharedSchemas};
 use crate::input::TableNotation;
@@ -18,13 +19,20 @@ pub enum InputPiece<'p> {
     Partition(PartitionId, Option<PartitionStart>),
     /// The input lacks events of this source, of which none is newer than this time.
     Missing(SourceId, Timestamp),
-    /// An event history lacks this many records of the source, because they were late or dead letters.
-    LeftOut(SourceId, u64),
+    /// An event history lacks these records of the source, because they were late or dead letters.
+    LeftOut(SourceId, LeftOutRecords),
     Warning {
         path: PathBuf,
         text: String,
     },
     Records(Box<RecordBlock<'p>>),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LeftOutRecords {
+    pub late: u64,
+    /// The dead letters of other reasons.
+    pub unusable: u64,
 }
 
 /// The reading options, and the receiver of the pieces. The methods fail when the pieces are no longer consumed.
@@ -62,7 +70,7 @@ impl<'p> EventFeed<'_, 'p> {
         (self.send)(InputPiece::Missing(source, newest))
     }
 
-    pub fn left_out(&mut self, source: SourceId, records: u64) -> anyhow::Result<()> {
+    pub fn left_out(&mut self, source: SourceId, records: LeftOutRecords) -> anyhow::Result<()> {
         (self.send)(InputPiece::LeftOut(source, records))
     }
 

@@ -12,6 +12,7 @@ use featuregrid_archive::catalog::PartitionExtent;
 use featuregrid_archive::reader::ReadAhead;
 use featuregrid_archive::{HistoryReader, ListedHistoryFile};
 use featuregrid_files::event_files::EventFeed;
+use featuregrid_files::event_files::LeftOutRecords;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::import::ImportedPast;
@@ -112,8 +113,8 @@ impl HistoryGroup {
             }
             // An import makes up for the records of its time.
             let imported_until = self.source(feed).past.import.as_ref().map(ImportedPast::until);
-            let left_out = footer.late + footer.dead_lettered;
-            if left_out > 0 && imported_until.is_none_or(|until| footer.to.max.max(footer.to.logged) >= until) {
+            let left_out = LeftOutRecords { late: footer.late, unusable: footer.dead_lettered };
+            if imported_until.is_none_or(|until| footer.to.max.max(footer.to.logged) >= until) {
                 feed.left_out(partition.source(), left_out)?;
             }
             previous_end = Some(footer.to);

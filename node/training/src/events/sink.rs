@@ -16,6 +16,7 @@ use featuregrid_actors::training::{
     ClockAdvance, DraftBatch, EventCollector, HistoryFacts, RowBuckets, TrainingHistory,
 };
 use featuregrid_archive::FilledLookups;
+use featuregrid_files::event_files::LeftOutRecords;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -31,7 +32,7 @@ pub(crate) struct EventFindings {
     /// Warnings about whole files, each with the first file to which it applies.
     pub(crate) files: BTreeMap<String, String>,
     /// By source, the late records and dead letters that the event history lacks, and that were not replayed.
-    pub(crate) left_out: BTreeMap<SourceId, u64>,
+    pub(crate) left_out: BTreeMap<SourceId, LeftOutRecords>,
 }
 
 /// The statistics and warnings of one pass over the events.
@@ -151,7 +152,11 @@ impl<'a> EventSink<'a> {
             InputPiece::Missing(source, newest) => {
                 self.missing.extend(self.receivers(source).into_iter().map(|receiver| (receiver, newest)))
             }
-            InputPiece::LeftOut(source, records) => *self.findings.left_out.entry(source).or_default() += records,
+            InputPiece::LeftOut(source, records) => {
+                let total = self.findings.left_out.entry(source).or_default();
+                total.late += records.late;
+                total.unusable += records.unusable;
+            }
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
             }
@@ -198,7 +203,10 @@ impl<'a> EventSink<'a> {
         }
 
         for (source, records) in &mut self.findings.left_out {
-            *records = records.saturating_sub(self.history.replayed(*source));
+            // A replayed record does not tell its reason, but most are late ones.
+            let replayed = self.history.replayed(*source);
+            records.unusable = records.unusable.saturating_sub(replayed.saturating_sub(records.late));
+            records.late = records.late.saturating_sub(replayed);
         }
 
         let (rows, mut facts) = self.history.finish()?;

@@ -10,7 +10,7 @@ use featuregrid_protocol::time::holes::{HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 const DAY: Span = Span::seconds(86_400);
-const WEEK: Span = Span::seconds(7 * 86_400);
+pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
 /// The lengths of the periods that are compared. A sparse source has enough events only in long ones.
 const PERIODS: [Span; 3] = [Span::seconds(6 * 3600), DAY, WEEK];
 /// A period is compared with up to this many on each side.
@@ -20,16 +20,20 @@ const DIP_FACTOR: u64 = 5;
 /// If fewer events are usual, chance alone can cause a dip. It is much less likely to leave no event at all.
 const USUAL_EVENTS_MIN: u64 = 25;
 const USUAL_EVENTS_FOR_EMPTY_MIN: u64 = 12;
-/// A step changes the rate by this factor from one week to the next. Growth and the decay of outcomes are slower.
-const STEP_FACTOR: u64 = 10;
-/// The periods on either side of a step that are compared. Of the fewest days, half are working days.
-const STEP_PERIODS: Range<i64> = 4..8;
+/// A fall lasts longer than a dip, and so needs only this factor.
+const FALL_FACTOR: u64 = 3;
+/// A fall is sudden if one of this many periods before it was normal. That reaches across a weekend.
+const FALL_PERIODS_MAX: i64 = 4;
+/// Bounds the work for an event with an absurd time.
+const LOW_PERIODS_MAX: usize = 4000;
 /// Random arrivals leave a longest gap of about `ln(events)` mean gaps. One in 400 sources exceeds that by this many.
 const EXCESS_MEAN_GAPS: f64 = 6.0;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DoubtfulPeriod {
     pub(super) period: Range<Timestamp>,
+    /// Set if only this partition has too few events.
+    pub(super) partition: Option<u32>,
     pub(super) sign: LossSign,
 }
 
@@ -37,7 +41,12 @@ pub(super) struct DoubtfulPeriod {
 pub(super) enum LossSign {
     FewEvents { events: u64, usual_events: u64 },
     NoEvents,
-    QuietPartition(u32),
+}
+
+impl DoubtfulPeriod {
+    fn without_events(period: Range<Timestamp>) -> Self {
+        Self { period, partition: None, sign: LossSign::NoEvents }
+    }
 }
 
 impl fmt::Display for DoubtfulPeriod {
@@ -45,7 +54,9 @@ impl fmt::Display for DoubtfulPeriod {
         match self.sign {
             LossSign::FewEvents { events, usual_events } => write!(out, "{events} instead of about {usual_events}")?,
             LossSign::NoEvents => write!(out, "none")?,
-            LossSign::QuietPartition(number) => write!(out, "none in partition {number}")?,
+        }
+        if let Some(number) = self.partition {
+            write!(out, " in partition {number}")?;
         }
         write!(out, " from {} to {}", self.period.start, self.period.end)
     }
@@ -53,32 +64,29 @@ impl fmt::Display for DoubtfulPeriod {
 
 /// The periods with suspiciously few of the `counted` events. Their source has events during `source_times`.
 pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPeriod> {
-    // The timeline cannot count the events of periods that are hardly longer than its buckets.
-    let longest_run = counted.runs().map(|(run, _)| run.newest - run.oldest).max().unwrap_or_default();
-    let lengths = PERIODS.into_iter().filter(|length| length.0 > longest_run.0);
-
     let mut doubts = long_gaps(counted, source_times);
-    for counts in lengths.map(|length| PeriodCounts::new(counted, length)) {
+    for counts in PeriodCounts::of_all_lengths(counted) {
         doubts.extend(counts.dips());
-        if counts.length >= DAY {
-            doubts.extend([-1, 1].into_iter().flat_map(|direction| counts.steps_down(direction)));
-        }
+        doubts.extend(counts.falls());
     }
     doubts
 }
 
-/// The times before the first and after the last event of a partition, if the others have events for much longer.
-/// `mean_gap` is what to expect between its events.
+/// The falls in the rate of one partition, and the times before its first and after its last event if the topic has
+/// events for much longer. `mean_gap` is what to expect between its events.
 pub(super) fn of_partition(
     number: u32,
-    own_times: TimeRange,
+    times: &EventTimeline,
     mean_gap: Span,
-    source_times: TimeRange,
+    topic_times: TimeRange,
 ) -> impl Iterator<Item = DoubtfulPeriod> {
     let pause = longest_pause(mean_gap).max(HOLE_MIN);
-    let edges = [source_times.oldest..own_times.oldest, own_times.newest..source_times.newest];
+    let own_times = times.holes().times;
+    let edges = [topic_times.oldest..own_times.oldest, own_times.newest..topic_times.newest];
     let long_edges = edges.into_iter().filter(move |edge| edge.start + pause < edge.end);
-    long_edges.map(move |period| DoubtfulPeriod { period, sign: LossSign::QuietPartition(number) })
+    let falls = PeriodCounts::of_all_lengths(times).flat_map(|counts| counts.falls());
+    let doubts = long_edges.map(DoubtfulPeriod::without_events).chain(falls);
+    doubts.map(move |doubt| DoubtfulPeriod { partition: Some(number), ..doubt })
 }
 
 /// The gaps of at least a day that chance does not explain, and that stand out from the pauses of a usual week.
@@ -98,7 +106,7 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
     let is_unlikely = |gap: i64| gap as f64 > (events.ln() + EXCESS_MEAN_GAPS) * (total - gap) as f64 / events;
 
     gaps.retain(|gap| length(gap) >= HOLE_MIN.0.max(2 * usual_pause) && is_unlikely(length(gap)));
-    gaps.into_iter().map(|period| DoubtfulPeriod { period, sign: LossSign::NoEvents }).collect()
+    gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
 }
 
 struct PeriodCounts {
@@ -108,6 +116,12 @@ struct PeriodCounts {
 }
 
 impl PeriodCounts {
+    fn of_all_lengths(times: &EventTimeline) -> impl Iterator<Item = Self> {
+        // A timeline cannot count the events of periods that are shorter than its buckets.
+        let longest_run = times.runs().map(|(run, _)| run.newest - run.oldest).max().unwrap_or_default();
+        PERIODS.into_iter().filter(move |length| *length > longest_run).map(|length| Self::new(times, length))
+    }
+
     fn new(times: &EventTimeline, length: Span) -> Self {
         let mut events = BTreeMap::new();
         for (run, count) in times.runs() {
@@ -124,15 +138,16 @@ impl PeriodCounts {
 
     /// The periods with far fewer events than are usual both before and after them.
     fn dips(&self) -> Vec<DoubtfulPeriod> {
-        // An empty period can only be a dip near others. A few empty hours are left to the search for holes.
-        let empty_max = if self.length < DAY { 0 } else { NEIGHBOURS * WEEK.0 / self.length.0 };
+        // An empty period can only be a dip near others.
+        let empty_max = NEIGHBOURS * WEEK.0 / self.length.0;
         let empty_after = |number: i64| (number + 1..=number + empty_max).take_while(|at| self.count(*at) == Some(0));
         let numbers = self.events.keys().flat_map(|number| [*number].into_iter().chain(empty_after(*number)));
 
         let dip = |number: i64| {
             let events = self.count(number)?;
             let usual_events = self.usual_events(number, -1)?.min(self.usual_events(number, 1)?);
-            let usual_min = if events == 0 { USUAL_EVENTS_FOR_EMPTY_MIN } else { USUAL_EVENTS_MIN };
+            let usual_min =
+                if events == 0 && self.length >= DAY { USUAL_EVENTS_FOR_EMPTY_MIN } else { USUAL_EVENTS_MIN };
             let is_dip = usual_events >= usual_min && events * DIP_FACTOR < usual_events;
             is_dip.then(|| self.few_events(number..number + 1, usual_events))
         };
@@ -141,52 +156,58 @@ impl PeriodCounts {
 
     /// The median of the same period in the next weeks in `direction`, or in the next days if the events end sooner.
     fn usual_events(&self, number: i64, direction: i64) -> Option<u64> {
-        [WEEK, DAY].into_iter().filter(|distance| *distance >= self.length).find_map(|distance| {
-            let step = direction * distance.0 / self.length.0;
-            median((1..=NEIGHBOURS).filter_map(|count| self.count(number + count * step)).collect())
-        })
+        let mut distances = [WEEK, DAY].into_iter().filter(|distance| *distance >= self.length);
+        distances.find_map(|distance| self.median_of_neighbours(number, direction, distance))
     }
 
-    /// Finds where the rate suddenly falls, when walking in `direction`. Each result lasts until the rate recovers.
-    fn steps_down(&self, direction: i64) -> Vec<DoubtfulPeriod> {
-        let level = |first: i64, direction: i64| {
-            let counts = Vec::from_iter((0..STEP_PERIODS.end - 1).map_while(|at| self.count(first + at * direction)));
-            if STEP_PERIODS.contains(&(counts.len() as i64)) { median(counts) } else { None }
-        };
-        let step_after = |(&number, &events): (&i64, &u64)| {
-            let (high, low) = (level(number, -direction)?, level(number + direction, direction)?);
-            let is_low = |events: u64| events * DIP_FACTOR < high;
-            if high < USUAL_EVENTS_MIN || low * STEP_FACTOR >= high || is_low(events) {
-                return None;
+    fn median_of_neighbours(&self, number: i64, direction: i64, distance: Span) -> Option<u64> {
+        let step = direction * distance.0 / self.length.0;
+        let mut counts = Vec::from_iter((1..=NEIGHBOURS).filter_map(|count| self.count(number + count * step)));
+        counts.sort_unstable();
+        counts.get(counts.len() / 2).copied()
+    }
+
+    /// The times from a sudden fall of the rate until it recovers. Walking backward finds those before a sudden rise.
+    fn falls(&self) -> Vec<DoubtfulPeriod> {
+        let numbers = self.events.keys().filter(|_| self.length >= DAY);
+        numbers
+            .flat_map(|number| [-1, 1].map(|direction| self.fall_at(number + direction, direction)))
+            .flatten()
+            .collect()
+    }
+
+    fn fall_at(&self, first: i64, direction: i64) -> Option<DoubtfulPeriod> {
+        // Periods that usually have few events, such as weekends, show neither a fall nor a recovery.
+        let usual = |number| self.median_of_neighbours(number, -direction, WEEK).filter(|it| *it >= USUAL_EVENTS_MIN);
+        let is_normal = |number| self.count(number).zip(usual(number)).is_some_and(|(it, usual)| 3 * it >= 2 * usual);
+        if !(1..=FALL_PERIODS_MAX).any(|back| is_normal(first - back * direction)) {
+            return None;
+        }
+
+        // Each later week is compared with the weeks before the fall.
+        let periods_in_week = WEEK.0 / self.length.0;
+        let mut low = Vec::new();
+        for passed in (0..).take(LOW_PERIODS_MAX) {
+            let number = first + passed * direction;
+            let Some(events) = self.count(number) else { break };
+            match usual(first + passed % periods_in_week * direction) {
+                Some(usual) if events * FALL_FACTOR < usual => low.push((number, usual)),
+                None if passed > 0 => {}
+                _ => break,
             }
+        }
 
-            let first = number + direction;
-            self.count(first).filter(|events| is_low(*events))?;
-            let (recovery, edge) = if direction < 0 {
-                (
-                    self.events.range(..=first).rev().find(|(_, events)| !is_low(**events)),
-                    self.events.first_key_value()?,
-                )
-            } else {
-                (self.events.range(first..).find(|(_, events)| !is_low(**events)), self.events.last_key_value()?)
-            };
-            let last = recovery.map_or(*edge.0, |(number, _)| number - direction);
-            Some(self.few_events(first.min(last)..first.max(last) + 1, high))
-        };
-        self.events.iter().filter_map(step_after).collect()
+        // A single period is left to the search for dips. The first and the last one may also just be incomplete.
+        let (last, _) = *low.last().filter(|_| low.len() >= 2)?;
+        let usual_events = low.iter().map(|(_, usual)| usual).sum();
+        Some(self.few_events(first.min(last)..first.max(last) + 1, usual_events))
     }
 
-    fn few_events(&self, numbers: Range<i64>, usual_per_period: u64) -> DoubtfulPeriod {
+    fn few_events(&self, numbers: Range<i64>, usual_events: u64) -> DoubtfulPeriod {
         let events = self.events.range(numbers.clone()).map(|(_, events)| events).sum();
-        let usual_events = usual_per_period * (numbers.end - numbers.start) as u64;
         let period = Timestamp(numbers.start * self.length.0)..Timestamp(numbers.end * self.length.0);
-        DoubtfulPeriod { period, sign: LossSign::FewEvents { events, usual_events } }
+        DoubtfulPeriod { period, partition: None, sign: LossSign::FewEvents { events, usual_events } }
     }
-}
-
-fn median(mut counts: Vec<u64>) -> Option<u64> {
-    counts.sort_unstable();
-    counts.get(counts.len() / 2).copied()
 }
 
 #[cfg(test)]
@@ -197,14 +218,19 @@ mod tests {
         Timestamp(number * DAY.0)
     }
 
-    /// The days that lie wholly in doubt, if a source has this many evenly spaced events on each day.
-    fn doubtful_days(days: i64, events_on: impl Fn(i64) -> i64) -> Vec<i64> {
+    /// This many evenly spaced events on each day.
+    fn timeline(days: i64, events_on: impl Fn(i64) -> i64) -> EventTimeline {
         let mut times = EventTimeline::default();
         for number in 0..days {
             let count = events_on(number);
             (0..count).for_each(|event| times.add(day(number) + Span(event * DAY.0 / count), 0));
         }
-        let doubts = of_events(&times, TimeRange { oldest: day(0), newest: day(days) });
+        times
+    }
+
+    /// The days that lie wholly in doubt.
+    fn doubtful_days(days: i64, events_on: impl Fn(i64) -> i64) -> Vec<i64> {
+        let doubts = of_events(&timeline(days, events_on), TimeRange { oldest: day(0), newest: day(days) });
         let covers = |doubt: &DoubtfulPeriod, at: i64| doubt.period.start <= day(at) && day(at + 1) <= doubt.period.end;
         (0..days).filter(|number| doubts.iter().any(|doubt| covers(doubt, *number))).collect()
     }
@@ -226,6 +252,9 @@ mod tests {
         assert_outage_is_found(91, 28..63, 60, 2);
         assert_outage_is_found(91, 0..14, 60, 2);
         assert_outage_is_found(42, 35..42, 600, 6);
+        assert_outage_is_found(126, 42..84, 240, 60);
+        assert_outage_is_found(42, 0..2, 240, 12);
+        assert_outage_is_found(42, 39..42, 240, 12);
     }
 
     #[test]
@@ -255,14 +284,16 @@ mod tests {
     }
 
     #[test]
-    fn partition_is_in_doubt_long_before_and_after_its_events() {
-        let source_times = TimeRange { oldest: day(0), newest: day(30) };
-        let periods = |oldest, newest, mean_gap| {
-            let own_times = TimeRange { oldest: day(oldest), newest: day(newest) };
-            Vec::from_iter(of_partition(1, own_times, mean_gap, source_times).map(|doubt| doubt.period))
+    fn partition_is_in_doubt_after_a_fall_and_long_before_and_after_its_events() {
+        let periods = |mean_gap, events_on: fn(i64) -> i64| {
+            let topic_times = TimeRange { oldest: day(0), newest: day(35) };
+            let times = timeline(35, events_on);
+            Vec::from_iter(of_partition(1, &times, mean_gap, topic_times).map(|doubt| doubt.period))
         };
-        assert_eq!(periods(5, 22, Span::seconds(60)), [day(0)..day(5), day(22)..day(30)]);
-        assert!(periods(1, 29, Span::seconds(60)).is_empty());
-        assert!(periods(5, 22, DAY).is_empty());
+        let minute = Span::seconds(60);
+        assert_eq!(periods(minute, |day| i64::from((5..=22).contains(&day))), [day(0)..day(5), day(22)..day(35)]);
+        assert!(periods(DAY, |day| i64::from((5..=22).contains(&day))).is_empty());
+        assert!(periods(minute, |_| 80).is_empty());
+        assert!(periods(minute, |day| if day < 21 { 80 } else { 6 }).contains(&(day(21)..day(35))));
     }
 }

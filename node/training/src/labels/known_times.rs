@@ -4,13 +4,14 @@
 use std::ops::Range;
 
 use featuregrid_actors::training::EventTimeline;
+use featuregrid_files::event_files::LeftOutRecords;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
-use super::doubts::{self, DoubtfulPeriod};
+use super::doubts::{self, DoubtfulPeriod, WEEK};
 use crate::report::TrainingReport;
 
 /// Among fewer events, chance alone can leave a gap that looks like a hole.
@@ -33,7 +34,7 @@ pub(super) struct SourceExtent {
     pub(super) counted_events: u64,
     pub(super) doubts: Vec<DoubtfulPeriod>,
     /// The late records and dead letters, which no label counts.
-    pub(super) left_out: u64,
+    pub(super) left_out: LeftOutRecords,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +82,8 @@ impl SourceExtent {
         }
 
         let of_history = [root, source].into_iter().filter_map(|id| report.left_out.get(&id).copied()).max();
+        let mut left_out = of_history.unwrap_or_default();
+        left_out.late += report.counters.late;
         Self {
             newest_event,
             history_end,
@@ -89,7 +92,7 @@ impl SourceExtent {
             partition_holes,
             counted_events: report.counted_times.events(),
             doubts,
-            left_out: of_history.unwrap_or(0) + report.counters.late,
+            left_out,
         }
     }
 
@@ -117,40 +120,44 @@ impl SourceExtent {
     }
 }
 
-/// The times for which a partition of a topic begins later or ends earlier than the others.
+/// The times in which a partition of a topic has too few events.
 fn quiet_partitions<'a>(partitions: impl Iterator<Item = (&'a PartitionId, &'a EventTimeline)>) -> Vec<DoubtfulPeriod> {
     let mut all_times = EventTimeline::default();
     let mut used = Vec::new();
     for (partition, times) in partitions.filter(|(_, times)| times.events() > 0) {
         all_times.merge(times);
-        used.push((partition.number(), times.holes()));
+        used.push((partition.number(), times));
     }
 
     let of_topic = all_times.holes();
-    let Some(topic_gap) = of_topic.mean_gap else { return Vec::new() };
+    let Some(topic_gap) = of_topic.mean_gap.filter(|_| used.len() > 1) else { return Vec::new() };
     let even_gap = Span(topic_gap.0.saturating_mul(used.len() as i64));
-    let doubts = used.into_iter().flat_map(|(number, own)| {
-        let mean_gap = own.mean_gap.filter(|_| own.events >= EVENTS_MIN).unwrap_or(even_gap);
-        doubts::of_partition(number, own.times, mean_gap, of_topic.times)
+    let doubts = used.into_iter().flat_map(|(number, times)| {
+        let mean_gap = holes_of(times).and_then(|found| found.mean_gap).unwrap_or(even_gap);
+        doubts::of_partition(number, times, mean_gap, of_topic.times)
     });
     doubts.collect()
 }
 
 fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
     let mut found = (times.events() >= EVENTS_MIN).then(|| times.holes())?;
-    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times));
+    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times, found.times));
     Some(found)
 }
 
-/// Whether a gap of less than a day is natural at the rate of the day before or after it, as on a slow weekend.
-fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &EventTimeline) -> bool {
+/// Whether a gap of less than a day is natural, as on a slow weekend: at the rate of the day before or after it, or of
+/// the same time in the neighbouring weeks.
+fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &EventTimeline, extent: TimeRange) -> bool {
     let length = gap.end - gap.start;
-    let expected_at_rate_of = |day: Range<Timestamp>| {
-        let runs = times.runs().filter(|(run, _)| day.start <= run.newest && run.oldest <= day.end);
-        runs.map(|(_, events)| events).sum::<u64>() as f64 * length.0 as f64 / HOLE_MIN.0 as f64
+    let is_quiet = |period: Range<Timestamp>| {
+        let runs = times.runs().filter(|(run, _)| period.start <= run.newest && run.oldest <= period.end);
+        let events: u64 = runs.map(|(_, events)| events).sum();
+        events as f64 * length.0 as f64 / ((period.end - period.start).0 as f64) < EXPECTED_EVENTS_MIN
     };
-    let is_quiet = |day| expected_at_rate_of(day) < EXPECTED_EVENTS_MIN;
-    length < HOLE_MIN && (is_quiet(gap.start - HOLE_MIN..gap.start) || is_quiet(gap.end..gap.end + HOLE_MIN))
+    let days = [gap.start - HOLE_MIN..gap.start, gap.end..gap.end + HOLE_MIN];
+    let weeks = [gap.start - WEEK..gap.end - WEEK, gap.start + WEEK..gap.end + WEEK];
+    let mut weeks = weeks.into_iter().filter(|it| extent.contains(it.start) && extent.contains(it.end)).peekable();
+    length < HOLE_MIN && (days.into_iter().any(is_quiet) || (weeks.peek().is_some() && weeks.all(is_quiet)))
 }
 
 /// What remains of the holes of a partition whose events an import has replaced up to this time.
@@ -271,6 +278,9 @@ mod tests {
         };
         assert_eq!(holes(&mut (0..=200).chain(212..400)), vec![hour(200)..hour(212); 1]);
         assert!(holes(&mut (0..=200).chain([212, 224, 236]).chain(248..400)).is_empty());
+        assert!(
+            holes(&mut (0..500).filter(|number| !(125..143).contains(&(number % 168)) || *number == 130)).is_empty()
+        );
     }
 
     #[test]

@@ -75,10 +75,19 @@ impl LabelWarnings<'_> {
         ))
     }
 
-    pub(super) fn about_left_out_records(&self) -> Option<String> {
-        let Self { label, source, extent: SourceExtent { left_out, .. }, .. } = self;
-        (*left_out > 0).then(|| format!(
-            "the label `{label}` may be too low, because {left_out} records of `{source}` were late or dead letters, and are not counted; admit them with `featuregrid dlq replay`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`"
+    pub(super) fn about_late_records(&self) -> Option<String> {
+        let Self { label, source, extent, .. } = self;
+        let late = extent.left_out.late;
+        (late > 0).then(|| format!(
+            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`"
+        ))
+    }
+
+    pub(super) fn about_unusable_records(&self) -> Option<String> {
+        let Self { label, source, extent, .. } = self;
+        let unusable = extent.left_out.unusable;
+        (unusable > 0).then(|| format!(
+            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, and then confirm with --labels-until that none is missing"
         ))
     }
 }

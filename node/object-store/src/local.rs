@@ -34,8 +34,8 @@ use super::object::{BoxFuture, ObjectStore, request_timeout};
 
 /// The writers' lock file. No key has this name.
 const LOCK: &str = "LOCK";
-/// The extension of a temporary file.
-const TEMPORARY: &str = "writing";
+/// The name of a temporary file. Tools that read a folder of Parquet files, such as pandas and Spark, skip hidden ones.
+const TEMPORARY: &str = ".writing";
 /// The maximum number of threads for manifest reads, and separately for writes. A node claims all ranges at once, and
 /// the allocator retains megabytes for each thread.
 const THREADS_MAX: usize = 4;
@@ -298,8 +298,8 @@ pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
 
-    // Under the lock one temporary name is enough. No key has this extension, so listings skip leftovers of a crash.
-    let temporary = path.with_extension(TEMPORARY);
+    // Under the lock one temporary name is enough. No key has this name, so listings skip leftovers of a crash.
+    let temporary = folder.join(TEMPORARY);
     let mut file = File::create(&temporary)?;
     let written = file.write_all(body).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| fs::rename(&temporary, path)) {

@@ -19,6 +19,15 @@ fn put(store: &LocalStore, key: &ObjectKey, body: &[u8], condition: PutCondition
     }
 }
 
+#[test]
+fn write_goes_through_one_hidden_file() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join(".writing"), "left by a crash").unwrap();
+    replace(&folder.path().join("part.parquet"), b"whole").unwrap();
+    let names = Vec::from_iter(fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()));
+    assert_eq!(names, ["part.parquet"]);
+}
+
 #[tokio::test]
 async fn conditions_hold_and_objects_read_back() {
     let folder = tempfile::tempdir().unwrap();

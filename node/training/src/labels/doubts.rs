@@ -20,10 +20,12 @@ const DIP_FACTOR: u64 = 5;
 /// If fewer events are usual, chance alone can cause a dip. It is much less likely to leave no event at all.
 const USUAL_EVENTS_MIN: u64 = 25;
 const USUAL_EVENTS_FOR_EMPTY_MIN: u64 = 12;
-/// A fall lasts longer than a dip, and so needs only this factor.
+/// A fall lasts longer than a dip, and so needs only this factor if it shows from one day to the next.
 const FALL_FACTOR: u64 = 3;
-/// A fall is sudden if one of this many periods before it was normal. That reaches across a weekend.
-const FALL_PERIODS_MAX: i64 = 4;
+/// A fall is sudden if one of this many periods before it was normal. That reaches across a weekend, or across the
+/// week in which it begins.
+const FALL_DAYS_MAX: i64 = 4;
+const FALL_WEEKS_MAX: i64 = 2;
 /// Bounds the work for an event with an absurd time.
 const LOW_PERIODS_MAX: usize = 4000;
 /// Random arrivals leave a longest gap of about `ln(events)` mean gaps. One in 400 sources exceeds that by this many.
@@ -180,7 +182,10 @@ impl PeriodCounts {
         // Periods that usually have few events, such as weekends, show neither a fall nor a recovery.
         let usual = |number| self.median_of_neighbours(number, -direction, WEEK).filter(|it| *it >= USUAL_EVENTS_MIN);
         let is_normal = |number| self.count(number).zip(usual(number)).is_some_and(|(it, usual)| 3 * it >= 2 * usual);
-        if !(1..=FALL_PERIODS_MAX).any(|back| is_normal(first - back * direction)) {
+        // Growth changes the rate more within weeks than within days.
+        let (periods_max, factor) =
+            if self.length == WEEK { (FALL_WEEKS_MAX, DIP_FACTOR) } else { (FALL_DAYS_MAX, FALL_FACTOR) };
+        if !(1..=periods_max).any(|back| is_normal(first - back * direction)) {
             return None;
         }
 
@@ -191,7 +196,7 @@ impl PeriodCounts {
             let number = first + passed * direction;
             let Some(events) = self.count(number) else { break };
             match usual(first + passed % periods_in_week * direction) {
-                Some(usual) if events * FALL_FACTOR < usual => low.push((number, usual)),
+                Some(usual) if events * factor < usual => low.push((number, usual)),
                 None if passed > 0 => {}
                 _ => break,
             }

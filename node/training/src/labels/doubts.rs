@@ -30,6 +30,8 @@ const FALL_WEEKS_MAX: i64 = 2;
 const LOW_PERIODS_MAX: usize = 4000;
 /// Random arrivals leave a longest gap of about `ln(events)` mean gaps. One in 400 sources exceeds that by this many.
 const EXCESS_MEAN_GAPS: f64 = 6.0;
+/// A gap is in doubt only if this many events lie within its own length of it.
+const NEAR_EVENTS_MIN: u64 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DoubtfulPeriod {
@@ -108,6 +110,13 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
     let is_unlikely = |gap: i64| gap as f64 > (events.ln() + EXCESS_MEAN_GAPS) * (total - gap) as f64 / events;
 
     gaps.retain(|gap| length(gap) >= HOLE_MIN.0.max(2 * usual_pause) && is_unlikely(length(gap)));
+
+    // The mean gap says little about the quiet start of a growing source.
+    gaps.retain(|gap| {
+        let reach = gap.end - gap.start;
+        let near = counted.runs().filter(|(run, _)| gap.start - reach <= run.newest && run.oldest <= gap.end + reach);
+        near.map(|(_, events)| events).sum::<u64>() >= NEAR_EVENTS_MIN
+    });
     gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
 }
 

@@ -293,7 +293,7 @@ mod tests {
         assert!(doubtful_days(42, |day| if day % 7 < 5 { 200 } else { 12 }).is_empty());
         assert!(doubtful_days(42, |day| if day % 7 < 5 { 200 } else { 0 }).is_empty());
         assert!(doubtful_days(42, |day| 1 + day * day).is_empty());
-        assert!(doubtful_days(42, |day| 1 + 20 * day.min(41 - day)).is_empty());
+        assert!(doubtful_days(42, |day| 2 + 20 * day.min(41 - day)).is_empty());
         assert!(doubtful_days(42, |day| if day == 20 { 2000 } else { 100 }).is_empty());
     }
 

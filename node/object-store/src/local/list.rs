@@ -118,8 +118,9 @@ impl FolderScan {
     fn add_objects(&self, prefix: &str, now: SystemTime, listed: &mut Vec<ListedObject>) -> io::Result<()> {
         for (path, entry) in self.entries(prefix)? {
             self.has_advanced.store(true, Ordering::Relaxed);
-            // Keys below `topic/` contain a topic name, which may happen to end in the temporary extension.
-            let is_temporary = path.rsplit('.').next() == Some(TEMPORARY) && !path.starts_with("topic/");
+            // Earlier releases put the name of the object before this ending. Keys below `topic/` contain a topic name,
+            // which may happen to end like that too.
+            let is_temporary = path.ends_with(TEMPORARY) && !path.starts_with("topic/");
             if path.ends_with('/') {
                 self.add_objects(&path, now, listed)?;
             } else if is_temporary {

@@ -29,6 +29,19 @@ fn write_goes_through_one_hidden_file() {
 }
 
 #[tokio::test]
+async fn listing_removes_the_leftovers_of_a_crash() {
+    let root = tempfile::tempdir().unwrap();
+    let store = LocalStore::open(root.path()).unwrap();
+    let folder = root.path().join("history/payments");
+    fs::create_dir_all(&folder).unwrap();
+    for name in [".writing", "of-an-earlier-release.writing"] {
+        fs::write(folder.join(name), "a record that is erased later").unwrap();
+    }
+    assert_eq!(store.list(ObjectPrefix::All, Span::seconds(60)).await, Some(Vec::new()));
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+}
+
+#[tokio::test]
 async fn conditions_hold_and_objects_read_back() {
     let folder = tempfile::tempdir().unwrap();
     let store = LocalStore::open(folder.path()).unwrap();

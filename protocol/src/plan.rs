@@ -437,9 +437,10 @@ pub struct ViewPlan {
     /// Set for the view of a table, which has neither features nor derived ones.
     #[serde(skip)]
     pub table: Option<TableRow>,
-    /// Whether exact windows keep any number of rows in a tile. Only set for the labels of a training set.
+    /// Set in the private plan of a training set's label. Exact windows then keep any number of rows in a tile, and an
+    /// event whose value or filter is null flags the result, because it may be an outcome that has lost a field.
     #[serde(skip)]
-    pub keeps_all_rows: bool,
+    pub is_label: bool,
 }
 
 impl ViewPlan {

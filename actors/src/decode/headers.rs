@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 
 /// A header of a record: its name, and its value if it has one.
@@ -115,6 +115,13 @@ impl<'a> RecordHeaders<'a> {
     #[must_use]
     pub fn rejected_offset(self) -> Option<Offset> {
         self.number(Self::REJECTED_OFFSET)
+    }
+
+    /// The value of [`Self::REPLAY_OF`].
+    #[must_use]
+    pub fn replay_of(self) -> Option<(PartitionId, Offset)> {
+        let (partition, offset) = str::from_utf8(self.last(Self::REPLAY_OF)?).ok()?.split_once(':')?;
+        Some((PartitionId(partition.parse().ok()?), offset.parse().ok()?))
     }
 
     /// The value of [`Self::FIRST_TIMESTAMP`].

@@ -7,7 +7,7 @@
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad. A value that Debezium has left
 //! out marks the measures that depend on it in the same way, even if a filter reads it. So does an *undecided* filter:
-//! one that cannot be evaluated, as after a division by zero.
+//! one that cannot be evaluated, as after a division by zero. In the view of a label, a null value or filter does too.
 //!
 //! A *slot* is the index of a raw field, and a *cell* is a field converted to the type that an expression needs. The
 //! *canonical key* is the byte encoding of an entity's join keys.
@@ -22,7 +22,7 @@ mod table;
 
 use std::borrow::Cow;
 
-use featuregrid_protocol::expression::{Expression, SplitLimit};
+use featuregrid_protocol::expression::{Expression, ExpressionFunction, SplitLimit, ValueType};
 use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
@@ -123,6 +123,8 @@ struct Condition {
     needs: RequiredCells,
     filter: CompiledFilter,
     undecided: Option<UndecidedCheck>,
+    /// Holds if the filter is null. Only set in the view of a label.
+    is_null: Option<CompiledFilter>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,6 +132,8 @@ enum FilterVerdict {
     Holds,
     Fails,
     Undecided,
+    /// The filter of a label is null, as when a field is missing.
+    Unknown,
 }
 
 /// What becomes of a record for which a filter cannot be evaluated.
@@ -167,10 +171,12 @@ struct CompiledMeasure {
     /// Whether the value packs several fields of an event, for a sequence feature. Such a value is bad if any of its
     /// fields has the wrong type, which would otherwise look like null.
     is_record: bool,
+    /// What a null value counts as.
+    on_null: MeasureOutcome,
 }
 
 /// The result of evaluating a measure for one event.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum MeasureOutcome {
     Null,
     /// The value is invalid, for example a number that overflows or a text that is too long.
@@ -204,7 +210,16 @@ impl Condition {
             needs: RequiredCells::of(expression, inputs),
             filter: CompiledFilter::new(expression, inputs),
             undecided: UndecidedCheck::new(expression, inputs),
+            is_null: None,
         }
+    }
+
+    fn of_view(view: &ViewPlan, expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
+        let is_null = view.is_label.then(|| {
+            let test = Expression::call(ExpressionFunction::IsNull, vec![expression.clone()], ValueType::Bool);
+            CompiledFilter::new(&test, inputs)
+        });
+        Self { is_null, ..Self::new(expression, inputs) }
     }
 
     #[inline]
@@ -220,7 +235,11 @@ impl Condition {
         }
         let is_undecided = undecided == UndecidedRecords::Flagged
             && self.undecided.as_ref().is_some_and(|check| check.holds(&cells.row(event)));
-        Ok(if is_undecided { FilterVerdict::Undecided } else { FilterVerdict::Fails })
+        if is_undecided {
+            return Ok(FilterVerdict::Undecided);
+        }
+        let is_null = self.is_null.as_ref().is_some_and(|is_null| is_null.holds(&cells.row(event)));
+        Ok(if is_null { FilterVerdict::Unknown } else { FilterVerdict::Fails })
     }
 }
 
@@ -238,11 +257,12 @@ impl ViewProjector {
 
     fn new(index: u16, view: &ViewPlan) -> Self {
         let mut inputs = ExpressionInputs::default();
-        let filter = view.filter.as_ref().map(|filter| Condition::new(filter, &mut inputs));
+        let filter = view.filter.as_ref().map(|filter| Condition::of_view(view, filter, &mut inputs));
         let keys = view.keys.iter().map(|(_, key)| CompiledKeyPart::new(key, &mut inputs)).collect();
 
         let mut distinct_filters: Vec<&Expression> = Vec::new();
         let mut measures = Vec::new();
+        let on_null = if view.is_label { MeasureOutcome::Bad } else { MeasureOutcome::Null };
         for measure in &view.measures {
             let filter = measure.filter.as_ref().map(|filter| {
                 distinct_filters.iter().position(|known| *known == filter).unwrap_or_else(|| {
@@ -250,10 +270,11 @@ impl ViewProjector {
                     distinct_filters.len() - 1
                 })
             });
-            measures.push(CompiledMeasure::new(measure, filter, &mut inputs));
+            measures.push(CompiledMeasure::new(measure, filter, on_null, &mut inputs));
         }
 
-        let filters = distinct_filters.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
+        let filters =
+            distinct_filters.into_iter().map(|filter| Condition::of_view(view, filter, &mut inputs)).collect();
         let table = view.table.as_ref().map(|row| CompiledRow::new(row, &mut inputs)).unwrap_or_default();
         Self {
             index,
@@ -287,15 +308,47 @@ impl ViewProjector {
                 Ok(FilterVerdict::Holds) => {}
                 Ok(FilterVerdict::Fails) => return ProjectionOutcome::Unmatched,
                 Ok(FilterVerdict::Undecided) => is_match_uncertain = true,
+                Ok(FilterVerdict::Unknown) => return self.flag_unknown_match(event, undecided, rows),
                 Err(_) if filter.needs.has_uncarried_field(&self.inputs, event) => is_match_uncertain = true,
                 Err(_) => return ProjectionOutcome::Rejected,
             }
         }
+        self.append_row(&mut cells, event, undecided, is_match_uncertain, rows)
+    }
 
-        if self.encode_key(&mut cells, event).is_err() {
+    /// Appends a row that only flags a label. Serving does not match this event, so it can neither be rejected nor make
+    /// a corrected copy a duplicate.
+    #[cold]
+    fn flag_unknown_match(
+        &mut self,
+        event: &ProjectionInput<'_>,
+        undecided: UndecidedRecords,
+        rows: &mut RowBatch,
+    ) -> ProjectionOutcome {
+        let without_id = ProjectionInput { id: Ok(None), ..*event };
+        let mut unreported = FieldFaults::default();
+        let mut cells = RecordCells::new(&self.inputs, &mut unreported);
+        let is_match_uncertain = true;
+        match self.append_row(&mut cells, &without_id, undecided, is_match_uncertain, rows) {
+            ProjectionOutcome::Row => ProjectionOutcome::Row,
+            ProjectionOutcome::Unmatched | ProjectionOutcome::Rejected => ProjectionOutcome::Unmatched,
+        }
+    }
+
+    /// Appends the row of an event that the view's filter has not excluded.
+    #[inline(always)]
+    fn append_row<'r>(
+        &mut self,
+        cells: &mut RecordCells<'r>,
+        event: &ProjectionInput<'r>,
+        undecided: UndecidedRecords,
+        is_match_uncertain: bool,
+        rows: &mut RowBatch,
+    ) -> ProjectionOutcome {
+        if self.encode_key(cells, event).is_err() {
             return ProjectionOutcome::Rejected;
         }
-        let (Ok(id), Ok((present, mut bad))) = (event.id, self.measure(&mut cells, event, undecided)) else {
+        let (Ok(id), Ok((present, mut bad))) = (event.id, self.measure(cells, event, undecided)) else {
             return ProjectionOutcome::Rejected;
         };
         if is_match_uncertain {
@@ -347,7 +400,7 @@ impl ViewProjector {
                 match passes {
                     Ok(FilterVerdict::Holds) => {}
                     Ok(FilterVerdict::Fails) => continue,
-                    Ok(FilterVerdict::Undecided) => {
+                    Ok(FilterVerdict::Undecided | FilterVerdict::Unknown) => {
                         present |= 1 << at;
                         bad |= 1 << at;
                         continue;
@@ -381,7 +434,7 @@ impl ViewProjector {
 }
 
 impl CompiledMeasure {
-    fn new(measure: &Measure, filter: Option<usize>, inputs: &mut ExpressionInputs) -> Self {
+    fn new(measure: &Measure, filter: Option<usize>, on_null: MeasureOutcome, inputs: &mut ExpressionInputs) -> Self {
         let value = measure.value.as_ref().map(|(expression, value_type)| {
             let needs = RequiredCells::of(expression, inputs);
             let program = match value_type {
@@ -398,6 +451,7 @@ impl CompiledMeasure {
             rank,
             text_bytes_max: measure.text_bytes_max(),
             is_record: measure.items() == MeasureType::Records,
+            on_null,
         }
     }
 
@@ -433,6 +487,7 @@ impl CompiledMeasure {
         Ok(match outcome {
             // The null may stem from an input of the wrong type, so it is counted as bad.
             MeasureOutcome::Null if is_value_mistyped || is_rank_mistyped => MeasureOutcome::Bad,
+            MeasureOutcome::Null => self.on_null,
             other => other,
         })
     }

@@ -162,7 +162,7 @@ mod tests {
             features: Vec::new().into(),
             backfilled: None,
             table: None,
-            keeps_all_rows: false,
+            is_label: false,
         }
     }
 

@@ -79,9 +79,9 @@ impl RecordDrafter {
     }
 
     pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
-        // Only a replayed dead letter has a rejected offset. Such a record gets no draft, because whether it counts
-        // depends on the records before it.
-        if record.headers.rejected_offset().is_none() {
+        // A replayed dead letter gets no draft, because the history must relate it to its original.
+        let names_original = record.admit && record.headers.replay_of().is_some();
+        if !names_original && record.headers.rejected_offset().is_none() {
             // If events are ordered by time instead of arrival, all are exempt from the lateness check.
             let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
             self.draft(origin, record.offset, record.log_timestamp, record.admit, |decoder| decoder.record(&record));

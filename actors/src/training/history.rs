@@ -28,8 +28,8 @@
 mod batch;
 mod changing_rows;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -293,7 +293,7 @@ impl RowRetention {
         self.views[usize::from(row.head.view)].add_row(row);
         if let Some((CountedMeasure { view, measure }, times)) = &mut self.label
             && *view == usize::from(row.head.view)
-            && row.head.present >> *measure & 1 == 1
+            && (row.head.present & !row.head.bad) >> *measure & 1 == 1
         {
             times.add(row.head.ts, 0);
         }
@@ -351,8 +351,8 @@ pub struct TrainingHistory {
     row_values: BTreeMap<SourceId, FileRowValues>,
     /// The number of erased records of each source.
     erased: BTreeMap<SourceId, u64>,
-    /// The number of replayed dead letters of each source.
-    replayed: BTreeMap<SourceId, u64>,
+    /// For a label, the places of the dead letters that the event history has left out, and whose replays were read.
+    replayed: BTreeSet<(PartitionId, Offset)>,
     /// Set if the events become the rows of a spine. It only sees the records that are added without a draft.
     pub collector: Option<EventCollector>,
 }
@@ -373,7 +373,7 @@ impl TrainingHistory {
             current_rows: BTreeMap::new(),
             row_values: BTreeMap::new(),
             erased: BTreeMap::new(),
-            replayed: BTreeMap::new(),
+            replayed: BTreeSet::new(),
             collector: None,
         }
     }
@@ -490,7 +490,7 @@ impl TrainingHistory {
             first_read.is_some_and(|first| first <= original)
         });
 
-        self.count_replay(partition, record.admit);
+        self.note_replay(partition, record);
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
         self.add_implied_delete(partition, &record, applied_at)?;
         self.add_record(partition, record.offset, applied_at, is_repeated, |rows, decoder, inspect| {
@@ -533,7 +533,6 @@ impl TrainingHistory {
         event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        self.count_replay(partition, event.admit);
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
         let is_repeated = false;
         self.add_record(partition, event.offset, applied_at, is_repeated, |rows, decoder, inspect| {
@@ -653,18 +652,22 @@ impl TrainingHistory {
         advanced.map(|(id, partition)| (*id, std::mem::take(&mut partition.advances)))
     }
 
-    /// Imports and the order of time admit every record, so their mark does not show a replay.
-    #[inline]
-    fn count_replay(&mut self, partition: PartitionId, is_admitted: bool) {
-        if is_admitted && self.retention.order == EventOrder::Arrival && !partition.is_import() {
-            *self.replayed.entry(partition.source()).or_default() += 1;
+    /// Notes the original of a replay, unless the views had rejected it: the event history has such a record anyway.
+    fn note_replay(&mut self, partition: PartitionId, record: &RawRecord<'_>) {
+        if self.retention.label.is_some()
+            && record.admit
+            && record.headers.rejected_offset().is_none()
+            // The header has the cluster's partition id, which depends on the order in which its sources were added.
+            && let Some((_, original)) = record.headers.replay_of()
+        {
+            self.replayed.insert((partition, original));
         }
     }
 
-    /// The number of replayed dead letters among the records of a source.
+    /// The places of the late records and dead letters whose replays were read. Only collected for a label.
     #[must_use]
-    pub fn replayed(&self, source: SourceId) -> u64 {
-        self.replayed.get(&source).copied().unwrap_or(0)
+    pub fn replayed(&self) -> &BTreeSet<(PartitionId, Offset)> {
+        &self.replayed
     }
 
     /// Ends the reading of records.

@@ -5,6 +5,7 @@
 //! had arrived sorted by time. For labels, a timeline shows the holes among the events of a source.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, HoleFinder};
@@ -70,6 +71,20 @@ impl EventTimeline {
     /// The times and the number of the events in each bucket, in ascending order.
     pub fn runs(&self) -> impl Iterator<Item = (TimeRange, u64)> + Clone {
         self.buckets.values().map(|bucket| (TimeRange { oldest: bucket.first.0, newest: bucket.last }, bucket.events))
+    }
+
+    /// The times of the first and the last event.
+    #[must_use]
+    pub fn times(&self) -> TimeRange {
+        let ends = self.buckets.first_key_value().zip(self.buckets.last_key_value());
+        ends.map_or_default(|((_, first), (_, last))| TimeRange { oldest: first.first.0, newest: last.last })
+    }
+
+    /// The number of events in the buckets that reach into `period`, including both of its ends.
+    #[must_use]
+    pub fn events_during(&self, period: &Range<Timestamp>) -> u64 {
+        let runs = self.runs().filter(|(run, _)| period.start <= run.newest && run.oldest <= period.end);
+        runs.map(|(_, events)| events).sum()
     }
 
     #[must_use]

@@ -135,7 +135,7 @@ fn cell_spec(source: &SourcePlan, view: &ViewPlan, column: &ColumnPlan) -> CellS
     let bad = if source.has_row_key() {
         // Debezium may leave out any input of a filter.
         if filters.next().is_some() { BadRows::Uncertain } else { BadRows::Impossible }
-    } else if !filters.any(|filter| source.may_leave_undecided(filter)) {
+    } else if !filters.any(|filter| view.is_label || source.may_leave_undecided(filter)) {
         BadRows::Impossible
     } else if measure.filter.is_some() {
         BadRows::Undecided
@@ -187,7 +187,7 @@ impl LadderShape {
             levels: plan.levels.clone(),
             lifetime: plan.lifetime && table.is_none(),
             exact: plan.exact,
-            exact_rows_max: if view.keeps_all_rows { usize::MAX } else { EXACT_ROWS_MAX },
+            exact_rows_max: if view.is_label { usize::MAX } else { EXACT_ROWS_MAX },
             quarters,
             slack: source.slack,
             slack_exact: if table.is_some() { source.slack } else { source.slack_exact() },

@@ -36,7 +36,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
 
 pub use self::block::{BlockRows, RecordBlock, SharedSchemas};
-pub use self::feed::{EventFeed, InputPiece, LeftOutRecords};
+pub use self::feed::{EventFeed, InputPiece, LeftOutOfFile, LeftOutRecords};
 pub use self::imported::{ImportBlock, ImportReader};
 pub(crate) use self::imported::{ImportedRow, write_frame};
 pub use self::json::PayloadSender;

@@ -47,8 +47,8 @@ pub(super) struct EvalArguments {
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let definitions = arguments.variables.input(arguments.definitions.clone()).read()?;
     let plan = Arc::new(definitions.plan()?);
-    let labels = &arguments.rows.labels(&definitions, &plan)?;
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
+    let labels = &arguments.rows.labels(&definitions, &plan, &options)?;
 
     let set = BucketFiles::with(|files| {
         let selection = arguments.selection.or_views(&[]);

@@ -42,10 +42,16 @@ pub(super) struct SpineArguments {
     /// The label is null until its source is complete beyond the end of that window.
     #[arg(long = "label", value_name = "NAME=VIEW:FEATURE")]
     pub(super) labels: Vec<String>,
-    /// Time until which the events of the labels are complete [default: the end of the event history, or the newest
-    /// event in the files].
+    /// Time at which the events of the labels end, if that is after the newest one [default: the end of the event
+    /// history, or the newest event in the files].
     #[arg(long, value_name = "TIME", requires = "labels")]
     labels_until: Option<String>,
+    /// Confirm that no event of a label is missing in a period, such as a holiday; may be repeated.
+    ///
+    /// A silence in that period then makes no label null, and a dip causes no warning. For example:
+    /// fraud=2026-12-24T00:00:00Z..2026-12-28T00:00:00Z
+    #[arg(long, value_name = "NAME=FROM..UNTIL", requires = "labels")]
+    labels_complete: Vec<String>,
 }
 
 impl SpineArguments {
@@ -70,8 +76,19 @@ impl SpineArguments {
         }))
     }
 
-    pub(super) fn labels(&self, definitions: &DefinitionSet, plan: &Plan) -> anyhow::Result<Vec<TrainingLabel>> {
-        self.labels.iter().map(|label| TrainingLabel::parse(label, definitions, plan)).collect()
+    pub(super) fn labels(
+        &self,
+        definitions: &DefinitionSet,
+        plan: &Plan,
+        options: &TrainingOptions,
+    ) -> anyhow::Result<Vec<TrainingLabel>> {
+        let parsed = self.labels.iter().map(|label| TrainingLabel::parse(label, definitions, plan));
+        let mut labels = parsed.collect::<anyhow::Result<Vec<_>>>()?;
+        let zone = options.notation.zone.as_deref();
+        for period in &self.labels_complete {
+            TrainingLabel::confirm(&mut labels, period, zone).with_context(|| format!("--labels-complete {period}"))?;
+        }
+        Ok(labels)
     }
 
     pub(super) fn labels_until(&self, options: &TrainingOptions) -> anyhow::Result<Option<Timestamp>> {

@@ -126,8 +126,8 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     let definitions = arguments.variables.input(arguments.definitions.clone());
     let definition_set = definitions.read()?;
     let plan = Arc::new(definition_set.plan()?);
-    let labels = &arguments.rows.labels(&definition_set, &plan)?;
     let mut options = arguments.files.options(&plan, arguments.mode().unwrap_or(TrainingMode::AsKnown))?;
+    let labels = &arguments.rows.labels(&definition_set, &plan, &options)?;
     if arguments.step.step.is_some() {
         return run_step(arguments, plan, options);
     }

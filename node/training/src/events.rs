@@ -9,11 +9,13 @@
 //! - `groups` lists the files. For the event history, `needed_files` selects them and `history` checks for gaps.
 //! - `draft` decodes a block in advance, out of order. A record that gets no such *draft* is decoded when it is added.
 //! - `sink` adds the decoded records, and collects the reasons why some are not used.
+//! - `left_out` counts the late records and dead letters that were not replayed.
 //! - `records` reads files that are to be appended to a topic, and `table_files` reads the files of a table.
 
 mod draft;
 mod groups;
 mod history;
+mod left_out;
 mod needed_files;
 mod records;
 mod sink;

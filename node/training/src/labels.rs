@@ -4,21 +4,25 @@
 //! Each label is a further pass over the events, as happened, with a read at the end of its window. Until the source is
 //! complete beyond that end, the label is null, because a 0 would pass for a known outcome.
 
+mod confirmed;
 mod doubts;
 mod known_times;
 mod warnings;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::training::{CountedMeasure, TrainingMode, VisibilityCutoff};
 use featuregrid_base::clock;
 use featuregrid_protocol::definition::DefinitionSet;
+use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, QualifiedName, ServiceResult, Window, WindowShift};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use self::confirmed::ConfirmedPeriods;
 use self::known_times::{KnownTimes, SourceExtent, WindowKnowledge};
 use self::warnings::LabelWarnings;
 use crate::checks::HistoryChecks;
@@ -36,12 +40,13 @@ pub struct TrainingLabel {
     result: ServiceResult,
     source: SourceId,
     window: Span,
+    confirmed: ConfirmedPeriods,
 }
 
 /// The labels of a training set, and what they are computed from.
 pub struct LabelJob<'a> {
     pub labels: &'a [TrainingLabel],
-    /// The time until which the events are complete, if the user has stated it.
+    /// The end of the events, if the user has stated it.
     pub until: Option<Timestamp>,
     pub events: &'a [EventInput],
     pub checks: HistoryChecks,
@@ -75,7 +80,22 @@ impl TrainingLabel {
         ensure!(view.result_type(result.result).is_scalar(), "a label must be a single value, and this is a list");
 
         let plan = definitions.plan_for_label(QualifiedName { view: &view.name, feature: &feature.name })?;
-        Ok(Self { name: name.to_owned(), plan, result, source: view.source, window: span })
+        let confirmed = ConfirmedPeriods::default();
+        Ok(Self { name: name.to_owned(), plan, result, source: view.source, window: span, confirmed })
+    }
+
+    /// Parses `NAME=FROM..UNTIL`, and notes that the events of the label with that name are complete in that time.
+    ///
+    /// # Errors
+    /// The argument is malformed, or names none of the `labels`.
+    pub fn confirm(labels: &mut [Self], argument: &str, zone: Option<&str>) -> anyhow::Result<()> {
+        let (name, period) = confirmed::parse(argument, zone)?;
+        let Some(label) = labels.iter_mut().find(|label| label.name == name) else {
+            let names = Vec::from_iter(labels.iter().map(|label| label.name.as_str()));
+            bail!("there is no label `{name}`; the labels are: {}", names.join(", "));
+        };
+        label.confirmed.add(period);
+        Ok(())
     }
 
     /// Where the window of each row begins. In the source of the row's own event, that is just after this event.
@@ -100,6 +120,16 @@ impl TrainingLabel {
         let view = &plan.views[self.result.view];
         let feature = &view.features[self.result.result];
         CountedMeasure { view: self.result.view, measure: view.ladders[feature.ladder].columns[feature.column].measure }
+    }
+
+    /// The fields that the label's value and conditions depend on.
+    fn fields(&self) -> BTreeSet<&str> {
+        let view = &self.plan.views[self.result.view];
+        let measure = &view.measures[self.counted_measure(&self.plan).measure];
+        let value = measure.value.iter().map(|(value, _)| value);
+        let expressions = value.chain(&measure.rank).chain(&measure.filter).chain(&view.filter);
+        let fields = &self.plan.sources[self.source].fields;
+        expressions.flat_map(Expression::inputs).map(|(slot, _)| fields[slot].name.as_str()).collect()
     }
 }
 
@@ -136,7 +166,7 @@ impl LabelJob<'_> {
     }
 
     fn add(&self, label: &TrainingLabel, set: &mut TrainingSet) -> anyhow::Result<()> {
-        let name = &label.name;
+        let TrainingLabel { name, confirmed, .. } = label;
         let source = &label.plan.sources[label.source];
         let starts = label.window_starts(&set.spine);
         let window = |start: Timestamp| start..start + label.window + source.allowed_lateness;
@@ -163,13 +193,13 @@ impl LabelJob<'_> {
         let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
         let extent = SourceExtent::of(&plan, label.source, &report, history_end);
         let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
-        let known = KnownTimes::new(&extent, self.until, &first_window).with_context(no_events)?;
+        let known = KnownTimes::new(&extent, self.until, confirmed, &first_window).with_context(no_events)?;
         let is_known = |row: usize| known.of(&window(starts[row])) == WindowKnowledge::Known;
         let unknown = set.answers.add_label(name, answers, is_known);
         set.report.unknown_labels.push((name.clone(), unknown));
 
         warnings.extend(report.warnings);
-        let describe = LabelWarnings { label: name, source: &source.name, extent: &extent, known: &known };
+        let describe = LabelWarnings { label: name, source: &source.name, extent: &extent, known: &known, confirmed };
         let windows = starts.iter().map(|start| window(*start));
         if let Some(warning) = describe.about_silences(windows.clone()) {
             warnings.push(warning);
@@ -184,13 +214,10 @@ impl LabelJob<'_> {
                 source.name, label.window
             ));
         }
-        if unknown < starts.len() {
-            warnings.extend(describe.about_late_records());
-            if self.until.is_none() {
-                warnings.extend(describe.about_unusable_records());
-                warnings.extend(describe.about_doubts(windows));
-            }
-        }
+        warnings.extend(describe.about_labelled_rows(windows));
+        let marks = set.answers.labels().last().map_or_default(|column| column.marks(0..starts.len()));
+        let flagged = marks.iter().filter(|mark| mark.has_inexact_input()).count();
+        warnings.extend(describe.about_flags(flagged, &label.fields()));
         warnings.retain(|warning| !set.report.warnings.contains(warning));
         set.report.warnings.extend(warnings);
         Ok(())

@@ -55,13 +55,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::{
-    CountedMeasure, EventOrder, KeyBuckets, QueryHandler, ReplayCounts, ResultBatch, TrainingHistory, TrainingMode,
-    TrainingPart, TrainingReplay,
+    CountedMeasure, EventOrder, KeyBuckets, QueryHandler, QueryScope, ReplayCounts, ResultBatch, TrainingHistory,
+    TrainingMode, TrainingPart, TrainingReplay,
 };
 use featuregrid_files::input::{TableNotation, ZoneScope};
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use self::derived::LookupSources;
@@ -252,6 +253,17 @@ impl TrainingJob<'_> {
         (plans, plan_of_row)
     }
 
+    /// A label of a derived source also reads the parent, because only the parent's history counts the late records and
+    /// dead letters.
+    fn scope_to_read(&self, plan: &Plan, of_queries: &QueryScope) -> QueryScope {
+        let mut scope = of_queries.clone();
+        if let JobPurpose::Label(counted) = self.purpose {
+            let source = plan.views[counted.view].source;
+            scope.reach(plan.sources.root_source(source), of_queries.earliest_needed(source).unwrap_or(Timestamp::MIN));
+        }
+        scope
+    }
+
     /// Reads the events, and evaluates the queries of a pass.
     fn evaluate_pass(
         &self,
@@ -277,7 +289,8 @@ impl TrainingJob<'_> {
         }
 
         // Find the event files that the queries need, and the looked-up values for the events of derived sources.
-        let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
+        let read_scope = self.scope_to_read(plan, queries.scope());
+        let groups = events::list(plan, self.events, &read_scope, u64::MAX)?;
         let lookup_sources = LookupSources {
             plan,
             inputs: self.events,
@@ -298,7 +311,7 @@ impl TrainingJob<'_> {
         let (rows, mut event_totals) = sink.finish()?;
         if matches!(self.purpose, JobPurpose::Label(_)) {
             // A hole may begin before the events that were read.
-            for (partition, time) in events::newest_unread(plan, self.events, queries.scope(), &groups)? {
+            for (partition, time) in events::newest_unread(plan, self.events, &read_scope, &groups)? {
                 event_totals.facts.event_times.entry(partition).or_default().add(time, 0);
             }
         }

@@ -99,6 +99,10 @@ impl StatusAndFlags {
         self != Self::ABSENT && self.bits() & FeatureColumn::NO_VALUE == 0
     }
 
+    pub(crate) fn has_inexact_input(self) -> bool {
+        self.bits() & FeatureColumn::INEXACT_INPUT != 0
+    }
+
     /// The flags that are set.
     pub fn flags(self) -> impl Iterator<Item = &'static str> {
         FeatureColumn::flag_names(self.bits())

@@ -158,9 +158,11 @@ def test_label_is_null_in_a_long_silence_after_an_import(has_later_event: bool) 
         grid.import_events("payments", paid, complete=True)
         if has_later_event:
             grid.push("payments", {"id": "now", "card": 1, "shop": "a", "amount": 1, "ts": datetime.now(timezone.utc)})
-        with pytest.warns(fg.DataWarning, match="reaches a long silence.*`labels_until`"):
+        with pytest.warns(fg.DataWarning, match="reaches a long silence.*`labels_complete`"):
             assert values(fg.training_set(grid, grid.store, **options), ["next"]) == expected
-        confirmed = fg.training_set(grid, grid.store, labels_until=start + timedelta(hours=3), **options)
+        end = start + timedelta(hours=3)
+        options |= {"labels_complete": {"next": [(start, end)]}} if has_later_event else {"labels_until": end}
+        confirmed = fg.training_set(grid, grid.store, **options)
     assert {"next": None} in expected and confirmed["next"].notna().all()
 
 
@@ -210,25 +212,87 @@ def label_of_days(hours: list[float], days: list[int], **options: Any) -> list[A
     return [row["fraud"] for row in values(table, ["fraud"])]
 
 
+def complete_days(first: int, end: int) -> dict[str, list[tuple[datetime, datetime]]]:
+    return {"fraud": [(START + timedelta(days=first), START + timedelta(days=end))]}
+
+
 def test_label_warns_of_an_outage_with_stray_events() -> None:
     hours = [number / 10 + 0.05 for number in range(1, 2400) if not 960 <= number < 1440 or number % 15 == 5]
     with pytest.warns(fg.DataWarning, match="too low in 1 rows whose window reaches a dip.*16 instead of about 240"):
         assert label_of_days(hours, [2, 5, 8]) == [20, 1, 20]
     assert label_of_days(hours, [2, 8]) == [20, 20]
-    assert label_of_days(hours, [2, 5, 8], labels_until=START + timedelta(days=10)) == [20, 1, 20]
+    assert label_of_days(hours, [2, 5, 8], labels_complete=complete_days(4, 6)) == [20, 1, 20]
 
 
 def test_label_warns_of_too_few_events_to_show_a_hole() -> None:
     hours = [24.0 * day + hour for day in range(100, 107) for hour in (-1, 1)]
     with pytest.warns(fg.DataWarning, match="fewer than 20 events"):
         assert label_of_days(hours, [0, 105]) == [0, 1]
-    assert label_of_days(hours, [0, 105], labels_until=START + timedelta(days=110)) == [0, 1]
+    assert label_of_days(hours, [0, 105], labels_complete=complete_days(0, 110)) == [0, 1]
 
 
 def test_label_warning_names_the_longest_silence_first() -> None:
     hours = [hour / 10 + 0.05 for hour in range(4800) if not (960 <= hour < 1200 or 2400 <= hour < 3360)]
     with pytest.warns(fg.DataWarning, match="null in 2 rows.*: from 2024-01-10T23:57.*, from 2024-01-04T23:57"):
         assert label_of_days(hours, [2, 4, 12]) == [20, None, None]
+
+
+def test_confirmed_holiday_hides_no_later_outage() -> None:
+    hours = [hour / 10 + 0.05 for hour in range(4800) if not (960 <= hour < 1200 or 2400 <= hour < 3360)]
+    with pytest.warns(fg.DataWarning, match="null in 1 rows.*: from 2024-01-10T23:57[^,]*;"):
+        assert label_of_days(hours, [2, 4, 12], labels_complete=complete_days(3, 6)) == [20, 0, None]
+
+
+def test_stated_end_of_the_events_hides_no_outage() -> None:
+    hours = [hour / 10 + 0.05 for hour in range(4800) if not 2400 <= hour < 3360]
+    with pytest.warns(fg.DataWarning, match="null in 1 rows whose window reaches a long silence"):
+        assert label_of_days(hours, [2, 12, 20], labels_until=START + timedelta(days=22)) == [20, None, 0]
+
+
+def paid_label(view: str, feature: str, paid: list[dict[str, Any]]) -> pd.DataFrame:
+    """The label of the cards 0 and 1 over the first hour. The payments are a minute apart, and two precede the rows."""
+    definitions = f"""version: 2
+project: shop
+entities: {{ card: {{ join_keys: [card] }} }}
+sources:
+  payments:
+    fields: {{ card: card, shop: {{ path: shop, type: text }}, amount: {{ path: amount, type: int }} }}
+    event_timestamp: ts
+feature_views:
+  next: {{ entity: card, source: payments, {view} features: {{ paid: {{ {feature}, window: 1h }} }} }}
+"""
+    usual = {"card": 0, "shop": "a", "amount": 1}
+    numbered = enumerate([{}, {"card": 1}, *paid], start=-2)
+    rows = [usual | {"ts": START + timedelta(minutes=number, seconds=1)} | own for number, own in numbered]
+    spine = pd.DataFrame({"card": [0, 1], "as_of": START})
+    options: dict[str, Any] = {"labels": {"label": "next:paid"}, "labels_until": START + timedelta(hours=2)}
+    return fg.evaluate(definitions, rows, spine, **options)
+
+
+@pytest.mark.parametrize(
+    ("view", "feature", "field"),
+    [
+        ("", "sum: amount", "amount"),
+        ("", "count: true, where: amount > 0", "amount"),
+        ("", "sum: amount, where: shop == 'a'", "shop"),
+        ("where: shop == 'a',", "sum: amount", "shop"),
+        ("where: shop == 'a',", "count: true", "shop"),
+    ],
+)
+def test_label_is_flagged_if_an_event_of_its_window_lacks_a_field(view: str, feature: str, field: str) -> None:
+    paid: list[dict[str, Any]] = [{}, {field: None}, {}, {"card": 1}]
+    with pytest.warns(fg.DataWarning, match=f"wrong in 1 rows with the flag `inexact_input`.*`{field}`"):
+        table = paid_label(view, feature, paid)
+    assert table["label"].tolist() == [2, 1]
+    assert ["inexact_input" in str(flags) for flags in table["flags"]] == [True, False]
+
+    condition = f"!is_null({field})" + "".join(f" && {it}" for it in feature.split(", where: ")[1:])
+    assert paid_label(view, f'{feature.split(",")[0]}, where: "{condition}"', paid)["label"].tolist() == [2, 1]
+
+
+def test_label_ignores_the_nulls_of_events_that_it_does_not_count() -> None:
+    paid: list[dict[str, Any]] = [{}, {"shop": "b", "amount": None}, {"card": 1}]
+    assert paid_label("", "sum: amount, where: shop == 'a'", paid)["label"].tolist() == [1, 1]
 
 
 @pytest.mark.parametrize("place", ["view", "feature"])
@@ -332,6 +396,10 @@ def test_selected_rows_keep_their_values_and_copies_have_no_row() -> None:
         ({"labels": {"fraud": "disputes"}}, "VIEW:FEATURE"),
         ({"labels": {"amount": "disputes:count_2h"}}, "choose a new"),
         ({"labels": {"fraud": "spend:excess"}}, "must be an aggregate"),
+        ({"labels_complete": complete_days(0, 1)}, "need `labels`"),
+        ({"labels": FRAUD, "labels_complete": {"fraud": (START, START)}}, "must be a dict"),
+        ({"labels": FRAUD, "labels_complete": complete_days(1, 0)}, "is not before"),
+        ({"labels": {"other": "disputes:count_2h"}, "labels_complete": complete_days(0, 1)}, "the labels are: other"),
     ],
 )
 def test_mistake_says_what_to_do(options: dict[str, Any], words: str) -> None:

@@ -178,11 +178,11 @@ impl DefinitionSet {
         self.compile(EntryCompiler { level, ..EntryCompiler::new(None, ControlIndex(0)) })
     }
 
-    /// Like [`Self::plan`], but the rolling window of `label` is exact with any number of events.
+    /// Like [`Self::plan`], but the view of `label` follows the rules of [`ViewPlan::is_label`].
     pub fn plan_for_label(&self, label: QualifiedName<'_>) -> Result<Plan, DefinitionErrors> {
         let mut plan =
             self.compile(EntryCompiler { label: Some(label), ..EntryCompiler::new(None, ControlIndex(0)) })?;
-        let views = plan.views.iter().map(|view| ViewPlan { keeps_all_rows: view.name == label.view, ..view.clone() });
+        let views = plan.views.iter().map(|view| ViewPlan { is_label: view.name == label.view, ..view.clone() });
         plan.views = Vec::from_iter(views).into();
         Ok(plan)
     }

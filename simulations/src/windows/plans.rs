@@ -56,7 +56,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             features: SharedVec::default(),
             backfilled: None,
             table: None,
-            keeps_all_rows: false,
+            is_label: false,
         });
     }
     let mut plan = Plan {

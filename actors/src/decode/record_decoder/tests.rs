@@ -64,7 +64,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         features: SharedVec::default(),
         backfilled: None,
         table: None,
-        keeps_all_rows: false,
+        is_label: false,
     }
 }
 

@@ -178,7 +178,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         features: features.into(),
         backfilled: None,
         table: None,
-        keeps_all_rows: false,
+        is_label: false,
     }
 }
 

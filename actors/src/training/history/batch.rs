@@ -119,7 +119,6 @@ impl TrainingHistory {
             let is_repeated_replay = false;
             self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, is_repeated_replay);
         }
-        self.count_replay(id, admit);
         true
     }
 }

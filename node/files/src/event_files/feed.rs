@@ -1,9 +1,10 @@
 //! The messages from the thread that reads event files to the threads that decode them.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use featuregrid_actors::training::{EventOrder, PartitionStart, TrainingMode};
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -19,13 +20,21 @@ pub enum InputPiece<'p> {
     Partition(PartitionId, Option<PartitionStart>),
     /// The input lacks events of this source, of which none is newer than this time.
     Missing(SourceId, Timestamp),
-    /// An event history lacks these records of the source, because they were late or dead letters.
-    LeftOut(SourceId, LeftOutRecords),
+    LeftOut(LeftOutOfFile),
     Warning {
         path: PathBuf,
         text: String,
     },
     Records(Box<RecordBlock<'p>>),
+}
+
+/// The records that a history file lacks, because they were late or dead letters.
+#[derive(Clone, Debug)]
+pub struct LeftOutOfFile {
+    pub partition: PartitionId,
+    /// The offsets that the file covers.
+    pub offsets: Range<Offset>,
+    pub records: LeftOutRecords,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,8 +79,8 @@ impl<'p> EventFeed<'_, 'p> {
         (self.send)(InputPiece::Missing(source, newest))
     }
 
-    pub fn left_out(&mut self, source: SourceId, records: LeftOutRecords) -> anyhow::Result<()> {
-        (self.send)(InputPiece::LeftOut(source, records))
+    pub fn left_out(&mut self, file: LeftOutOfFile) -> anyhow::Result<()> {
+        (self.send)(InputPiece::LeftOut(file))
     }
 
     pub fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {

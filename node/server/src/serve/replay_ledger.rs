@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::ClassifiedError;
@@ -332,6 +332,6 @@ fn block_of(partition: PartitionId, offset: Offset) -> Block {
 
 /// The offset of the dead letter of `partition` that a record replays.
 fn original_of(partition: PartitionId, record: &RawRecord<'_>) -> Option<Offset> {
-    let (id, offset) = str::from_utf8(record.headers.last(RecordHeaders::REPLAY_OF)?).ok()?.split_once(':')?;
-    offset.parse().ok().filter(|_| record.admit && id.parse() == Ok(partition.0))
+    let (of_original, offset) = record.headers.replay_of()?;
+    (record.admit && of_original == partition).then_some(offset)
 }

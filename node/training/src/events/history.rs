@@ -11,8 +11,7 @@ use featuregrid_actors::training::PartitionStart;
 use featuregrid_archive::catalog::PartitionExtent;
 use featuregrid_archive::reader::ReadAhead;
 use featuregrid_archive::{HistoryReader, ListedHistoryFile};
-use featuregrid_files::event_files::EventFeed;
-use featuregrid_files::event_files::LeftOutRecords;
+use featuregrid_files::event_files::{EventFeed, LeftOutOfFile, LeftOutRecords};
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::import::ImportedPast;
@@ -113,9 +112,10 @@ impl HistoryGroup {
             }
             // An import makes up for the records of its time.
             let imported_until = self.source(feed).past.import.as_ref().map(ImportedPast::until);
-            let left_out = LeftOutRecords { late: footer.late, unusable: footer.dead_lettered };
-            if imported_until.is_none_or(|until| footer.to.max.max(footer.to.logged) >= until) {
-                feed.left_out(partition.source(), left_out)?;
+            let is_imported = imported_until.is_some_and(|until| footer.to.max.max(footer.to.logged) < until);
+            let records = LeftOutRecords { late: footer.late, unusable: footer.dead_lettered };
+            if !is_imported && records != LeftOutRecords::default() {
+                feed.left_out(LeftOutOfFile { partition, offsets: footer.from.next..footer.to.next, records })?;
             }
             previous_end = Some(footer.to);
             file.send(partition.source(), feed)?;

@@ -16,13 +16,15 @@ use featuregrid_actors::training::{
     ClockAdvance, DraftBatch, EventCollector, HistoryFacts, RowBuckets, TrainingHistory,
 };
 use featuregrid_archive::FilledLookups;
-use featuregrid_files::event_files::LeftOutRecords;
-use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_files::event_files::{
+    FileRecord, InputPiece, LeftOutOfFile, LeftOutRecords, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas,
+};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::left_out;
 use crate::progress::TrainingProgress;
 use crate::spine::SpineTooLarge;
 
@@ -88,6 +90,7 @@ pub(crate) struct EventSink<'a> {
     findings: EventFindings,
     /// For each gap in the input, its source and the time of the newest missing event.
     missing: Vec<(SourceId, Timestamp)>,
+    left_out: Vec<LeftOutOfFile>,
     take_advances: Box<TakeAdvances<'a>>,
     collected_bytes_max: usize,
 }
@@ -105,6 +108,7 @@ impl<'a> EventSink<'a> {
             progress,
             findings: EventFindings::default(),
             missing: Vec::new(),
+            left_out: Vec::new(),
             take_advances: Box::new(take_advances),
             collected_bytes_max: usize::MAX,
         }
@@ -152,11 +156,7 @@ impl<'a> EventSink<'a> {
             InputPiece::Missing(source, newest) => {
                 self.missing.extend(self.receivers(source).into_iter().map(|receiver| (receiver, newest)))
             }
-            InputPiece::LeftOut(source, records) => {
-                let total = self.findings.left_out.entry(source).or_default();
-                total.late += records.late;
-                total.unusable += records.unusable;
-            }
+            InputPiece::LeftOut(file) => self.left_out.push(file),
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
             }
@@ -202,12 +202,7 @@ impl<'a> EventSink<'a> {
             self.findings.files.insert(warning, place);
         }
 
-        for (source, records) in &mut self.findings.left_out {
-            // A replayed record does not tell its reason, but most are late ones.
-            let replayed = self.history.replayed(*source);
-            records.unusable = records.unusable.saturating_sub(replayed.saturating_sub(records.late));
-            records.late = records.late.saturating_sub(replayed);
-        }
+        self.findings.left_out = left_out::unreplayed(&self.left_out, self.history.replayed());
 
         let (rows, mut facts) = self.history.finish()?;
         for (source, newest) in self.missing {

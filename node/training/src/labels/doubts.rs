@@ -19,7 +19,8 @@ const NEIGHBOURS: i64 = 3;
 const DIP_FACTOR: u64 = 5;
 /// If fewer events are usual, chance alone can cause a dip. It is much less likely to leave no event at all.
 const USUAL_EVENTS_MIN: u64 = 25;
-const USUAL_EVENTS_FOR_EMPTY_MIN: u64 = 12;
+/// Random arrivals leave an empty day between such neighbours at most once in 20 years, whatever their rate.
+const USUAL_EVENTS_FOR_EMPTY_MIN: u64 = 8;
 /// A fall lasts longer than a dip, and so needs only this factor if it shows from one day to the next.
 const FALL_FACTOR: u64 = 3;
 /// A fall is sudden if one of this many periods before it was normal. That reaches across a weekend, or across the
@@ -85,7 +86,7 @@ pub(super) fn of_partition(
     topic_times: TimeRange,
 ) -> impl Iterator<Item = DoubtfulPeriod> {
     let pause = longest_pause(mean_gap).max(HOLE_MIN);
-    let own_times = times.holes().times;
+    let own_times = times.times();
     let edges = [topic_times.oldest..own_times.oldest, own_times.newest..topic_times.newest];
     let long_edges = edges.into_iter().filter(move |edge| edge.start + pause < edge.end);
     let falls = PeriodCounts::of_all_lengths(times).flat_map(|counts| counts.falls());
@@ -114,8 +115,7 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
     // The mean gap says little about the quiet start of a growing source.
     gaps.retain(|gap| {
         let reach = gap.end - gap.start;
-        let near = counted.runs().filter(|(run, _)| gap.start - reach <= run.newest && run.oldest <= gap.end + reach);
-        near.map(|(_, events)| events).sum::<u64>() >= NEAR_EVENTS_MIN
+        counted.events_during(&(gap.start - reach..gap.end + reach)) >= NEAR_EVENTS_MIN
     });
     gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
 }
@@ -286,6 +286,14 @@ mod tests {
     #[test]
     fn lost_working_day_is_in_doubt() {
         assert_eq!(doubtful_days(89, |day| if day % 7 < 5 && day != 44 { 20 } else { 0 }), [44]);
+    }
+
+    #[test]
+    fn empty_day_is_in_doubt_among_days_of_about_twelve_events() {
+        let usual = |day: i64| [12, 9, 15, 10, 8][day as usize % 5];
+        for lost in 20..40 {
+            assert_eq!(doubtful_days(60, |day| if day == lost { 0 } else { usual(day) }), [lost]);
+        }
     }
 
     #[test]

@@ -5,12 +5,13 @@ use std::ops::Range;
 
 use featuregrid_actors::training::EventTimeline;
 use featuregrid_files::event_files::LeftOutRecords;
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
-use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
+use featuregrid_protocol::time::{Span, Timestamp};
 
+use super::confirmed::ConfirmedPeriods;
 use super::doubts::{self, DoubtfulPeriod, WEEK};
 use crate::report::TrainingReport;
 
@@ -70,16 +71,21 @@ impl SourceExtent {
         let mut all_times = EventTimeline::default();
         timelines.clone().for_each(|(_, times)| all_times.merge(times));
 
-        let topic_partitions = timelines.clone().filter(|(partition, _)| !partition.is_import());
-        let mut doubts = doubts::of_events(&report.counted_times, all_times.holes().times);
-        doubts.extend(quiet_partitions(topic_partitions));
-
         let mut partition_holes = Vec::new();
+        let mut topic_partitions = Vec::new();
         let imported_until = plan.sources[root].past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
         for (partition, times) in timelines {
+            let found = holes_of(times);
+            if !partition.is_import() && times.events() > 0 {
+                let mean_gap = found.as_ref().and_then(|found| found.mean_gap);
+                topic_partitions.push(PartitionTimes { number: partition.number(), times, mean_gap });
+            }
             let replaced_until = if partition.is_import() { Timestamp::MIN } else { imported_until };
-            partition_holes.extend(holes_of(times).into_iter().flat_map(|found| unfilled(found, replaced_until)));
+            partition_holes.extend(found.into_iter().flat_map(|found| unfilled(found, replaced_until)));
         }
+
+        let mut doubts = doubts::of_events(&report.counted_times, all_times.times());
+        doubts.extend(quiet_partitions(&topic_partitions));
 
         let of_history = [root, source].into_iter().filter_map(|id| report.left_out.get(&id).copied()).max();
         let mut left_out = of_history.unwrap_or_default();
@@ -120,38 +126,45 @@ impl SourceExtent {
     }
 }
 
-/// The times in which a partition of a topic has too few events.
-fn quiet_partitions<'a>(partitions: impl Iterator<Item = (&'a PartitionId, &'a EventTimeline)>) -> Vec<DoubtfulPeriod> {
+struct PartitionTimes<'a> {
+    number: u32,
+    times: &'a EventTimeline,
+    /// `None` if the partition has too few events.
+    mean_gap: Option<Span>,
+}
+
+/// The times in which one of the used partitions of a topic has too few events.
+fn quiet_partitions(used: &[PartitionTimes<'_>]) -> Vec<DoubtfulPeriod> {
+    if used.len() < 2 {
+        return Vec::new();
+    }
     let mut all_times = EventTimeline::default();
-    let mut used = Vec::new();
-    for (partition, times) in partitions.filter(|(_, times)| times.events() > 0) {
-        all_times.merge(times);
-        used.push((partition.number(), times));
+    for partition in used {
+        all_times.merge(partition.times);
     }
 
     let of_topic = all_times.holes();
-    let Some(topic_gap) = of_topic.mean_gap.filter(|_| used.len() > 1) else { return Vec::new() };
+    let Some(topic_gap) = of_topic.mean_gap else { return Vec::new() };
     let even_gap = Span(topic_gap.0.saturating_mul(used.len() as i64));
-    let doubts = used.into_iter().flat_map(|(number, times)| {
-        let mean_gap = holes_of(times).and_then(|found| found.mean_gap).unwrap_or(even_gap);
-        doubts::of_partition(number, times, mean_gap, of_topic.times)
+    let doubts = used.iter().flat_map(|PartitionTimes { number, times, mean_gap }| {
+        doubts::of_partition(*number, times, mean_gap.unwrap_or(even_gap), of_topic.times)
     });
     doubts.collect()
 }
 
 fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
     let mut found = (times.events() >= EVENTS_MIN).then(|| times.holes())?;
-    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times, found.times));
+    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times));
     Some(found)
 }
 
 /// Whether a gap of less than a day is natural, as on a slow weekend: at the rate of the day before or after it, or of
 /// the same time in the neighbouring weeks.
-fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &EventTimeline, extent: TimeRange) -> bool {
+fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &EventTimeline) -> bool {
+    let extent = times.times();
     let length = gap.end - gap.start;
     let is_quiet = |period: Range<Timestamp>| {
-        let runs = times.runs().filter(|(run, _)| period.start <= run.newest && run.oldest <= period.end);
-        let events: u64 = runs.map(|(_, events)| events).sum();
+        let events = times.events_during(&period);
         events as f64 * length.0 as f64 / ((period.end - period.start).0 as f64) < EXPECTED_EVENTS_MIN
     };
     let days = [gap.start - HOLE_MIN..gap.start, gap.end..gap.end + HOLE_MIN];
@@ -169,10 +182,13 @@ fn unfilled(found: FoundHoles, replaced_until: Timestamp) -> impl Iterator<Item 
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct KnownTimes {
-    from: Timestamp,
+    /// The unconfirmed times before the first event, if that comes late.
+    before_events: Vec<Range<Timestamp>>,
     until: Timestamp,
     /// Long periods without events, in which the cluster may just not have received them.
     silences: Vec<Range<Timestamp>>,
+    /// The parts of `silences` that the user has not confirmed.
+    unconfirmed_silences: Vec<Range<Timestamp>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,32 +201,36 @@ pub(super) enum WindowKnowledge {
 }
 
 impl KnownTimes {
-    /// `stated` is the time until which the user vouches for the events, and `first_window` is the earliest window of
-    /// the label. Returns `None` if there is no input at all.
+    /// `stated_end` is the end of the events according to the user, and `first_window` is the earliest window of the
+    /// label. Returns `None` if there is no input at all.
     pub(super) fn new(
         extent: &SourceExtent,
-        stated: Option<Timestamp>,
+        stated_end: Option<Timestamp>,
+        confirmed: &ConfirmedPeriods,
         first_window: &Range<Timestamp>,
     ) -> Option<Self> {
         let end = extent.history_end.or(extent.newest_event)?;
-        if let Some(stated) = stated {
-            let until = extent.history_end.map_or(stated, |end| end.min(stated));
-            return Some(Self { from: Timestamp::MIN, until, silences: Vec::new() });
-        }
-
+        let until = stated_end.map_or(end, |stated| extent.history_end.map_or(stated, |end| end.min(stated)));
         let from = extent.late_start(first_window.start).unwrap_or(Timestamp::MIN);
+
         // A cluster counts a source as complete even if it gets no events.
         let after_events = extent.newest_event.unwrap_or(Timestamp::MIN)..end;
+        // A stated end explains only a silence that lasts until the end of the input.
+        let is_unexplained = |silence: &Range<Timestamp>| stated_end.is_none() || silence.end < end;
         let at_edges = [
-            Some(after_events).filter(|silence| silence.start + HOLE_MIN < silence.end),
-            extent.silence_after_import(end),
+            Some(after_events).filter(|silence| silence.start + HOLE_MIN < silence.end).filter(is_unexplained),
+            extent.silence_after_import(end).filter(is_unexplained),
             // An export rarely goes back to the first event of its source.
             extent.import.map(|import| Timestamp::MIN..import.oldest),
             // Outcomes that follow their rows with a delay begin late too, but within a window.
             (from > first_window.end.max(first_window.start + HOLE_MIN)).then_some(Timestamp::MIN..from),
         ];
         let holes = extent.holes.iter().flat_map(|found| &found.holes).chain(&extent.partition_holes).cloned();
-        Some(Self { from, until: end, silences: holes.chain(at_edges.into_iter().flatten()).collect() })
+        let silences = Vec::from_iter(holes.chain(at_edges.into_iter().flatten()));
+
+        let unconfirmed_silences = silences.iter().flat_map(|silence| confirmed.remainders(silence)).collect();
+        let before_events = confirmed.remainders(&(Timestamp::MIN..from));
+        Some(Self { before_events, until, silences, unconfirmed_silences })
     }
 
     /// `window` includes the time for which late events are accepted.
@@ -218,17 +238,23 @@ impl KnownTimes {
         if window.end > self.until {
             return WindowKnowledge::Outside;
         }
-        if self.silences_in(window).next().is_some() {
+        if self.unconfirmed_silences_in(window).next().is_some() {
             WindowKnowledge::Doubtful
-        } else if window.start < self.from {
+        } else if self.before_events.iter().any(|period| overlap(period, window)) {
             WindowKnowledge::Outside
         } else {
             WindowKnowledge::Known
         }
     }
 
-    pub(super) fn silences_in(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &Range<Timestamp>> {
-        self.silences.iter().filter(|silence| overlap(silence, period))
+    pub(super) fn unconfirmed_silences_in(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &Range<Timestamp>> {
+        self.unconfirmed_silences.iter().filter(|silence| overlap(silence, period))
+    }
+
+    /// Whether `period` overlaps a silence, and reaches less than a day beyond it.
+    pub(super) fn is_edge_of_silence(&self, period: &Range<Timestamp>) -> bool {
+        let mut overlapping = self.silences.iter().filter(|silence| overlap(silence, period));
+        overlapping.any(|silence| silence.start < period.start + HOLE_MIN && period.end - HOLE_MIN < silence.end)
     }
 }
 
@@ -249,8 +275,27 @@ mod tests {
 
     /// The knowledge about the windows of ten hours that begin at these hours.
     fn knowledge<const N: usize>(extent: &SourceExtent, stated: Option<i64>, starts: [i64; N]) -> [WindowKnowledge; N] {
+        knowledge_with(extent, stated, &ConfirmedPeriods::default(), starts)
+    }
+
+    fn confirmed_knowledge<const N: usize>(
+        extent: &SourceExtent,
+        hours: Range<i64>,
+        starts: [i64; N],
+    ) -> [WindowKnowledge; N] {
+        let mut confirmed = ConfirmedPeriods::default();
+        confirmed.add(hour(hours.start)..hour(hours.end));
+        knowledge_with(extent, None, &confirmed, starts)
+    }
+
+    fn knowledge_with<const N: usize>(
+        extent: &SourceExtent,
+        stated: Option<i64>,
+        confirmed: &ConfirmedPeriods,
+        starts: [i64; N],
+    ) -> [WindowKnowledge; N] {
         let window = |start: i64| hour(start)..hour(start + 10);
-        let known = KnownTimes::new(extent, stated.map(hour), &window(starts[0])).unwrap();
+        let known = KnownTimes::new(extent, stated.map(hour), confirmed, &window(starts[0])).unwrap();
         starts.map(|start| known.of(&window(start)))
     }
 
@@ -266,7 +311,14 @@ mod tests {
     fn hole_among_the_events_is_in_doubt() {
         let files = files_of((0..=50).chain(80..200));
         assert_eq!(knowledge(&files, None, [40, 41, 79, 80]), [Known, Doubtful, Doubtful, Known]);
-        assert_eq!(knowledge(&files, Some(200), [60]), [Known]);
+        assert_eq!(knowledge(&files, Some(200), [60]), [Doubtful]);
+    }
+
+    #[test]
+    fn confirmed_holiday_hides_no_other_hole() {
+        let files = files_of((0..=50).chain(80..=200).chain(240..400));
+        assert_eq!(confirmed_knowledge(&files, 50..80, [45, 75, 210]), [Known, Known, Doubtful]);
+        assert_eq!(confirmed_knowledge(&files, 50..70, [60, 61]), [Known, Doubtful]);
     }
 
     #[test]
@@ -296,8 +348,9 @@ mod tests {
         assert_eq!(knowledge(&files, None, [-1, 0]), [Known, Known]);
         assert_eq!(knowledge(&files, None, [-24, -1, 0]), [Outside, Outside, Known]);
         assert_eq!(knowledge(&files, None, [-25, -1, 0]), [Doubtful, Doubtful, Known]);
+        assert_eq!(confirmed_knowledge(&files, -10..0, [-24, -10, -1]), [Outside, Known, Known]);
 
-        let long_windows = KnownTimes::new(&files, None, &(hour(-25)..hour(25))).unwrap();
+        let long_windows = KnownTimes::new(&files, None, &ConfirmedPeriods::default(), &(hour(-25)..hour(25))).unwrap();
         assert_eq!(long_windows.of(&(hour(-1)..hour(49))), Outside);
     }
 
@@ -322,7 +375,8 @@ mod tests {
         let files = SourceExtent { newest_event: Some(hour(20)), ..SourceExtent::default() };
         assert_eq!(knowledge(&files, None, [10, 11]), [Known, Outside]);
         assert_eq!(knowledge(&files, Some(100), [90, 91]), [Known, Outside]);
-        assert_eq!(KnownTimes::new(&SourceExtent::default(), Some(hour(1)), &(hour(0)..hour(1))), None);
+        let confirmed = &ConfirmedPeriods::default();
+        assert_eq!(KnownTimes::new(&SourceExtent::default(), Some(hour(1)), confirmed, &(hour(0)..hour(1))), None);
     }
 
     #[test]
@@ -347,11 +401,13 @@ mod tests {
         assert_eq!(knowledge(&imported(10, Some(hour(25))), None, starts), [Known; 4]);
         assert_eq!(knowledge(&imported(100, None), None, starts), [Known; 4]);
         assert_eq!(knowledge(&imported(100, Some(Timestamp::MAX)), None, [10, 90]), [Known, Doubtful]);
+        assert_eq!(knowledge(&imported(100, Some(Timestamp::MAX)), Some(100), [90]), [Known]);
+        assert_eq!(knowledge(&imported(100, Some(hour(25))), Some(100), [11]), [Doubtful]);
     }
 
     #[test]
     fn window_that_begins_before_an_import_is_in_doubt() {
         assert_eq!(knowledge(&imported(100, None), None, [-10, -1, 0]), [Doubtful, Doubtful, Known]);
-        assert_eq!(knowledge(&imported(100, None), Some(50), [-10]), [Known]);
+        assert_eq!(confirmed_knowledge(&imported(100, None), -10..0, [-10]), [Known]);
     }
 }

@@ -7,10 +7,10 @@ use std::ops::Range;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::time::holes::HOLE_MIN;
 
-use super::doubts::DoubtfulPeriod;
+use super::confirmed::ConfirmedPeriods;
 use super::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge, overlap};
 
-const ADVICE: &str = "add the missing events, or confirm with --labels-until that there are none";
+const ADVICE: &str = "add the missing events, or confirm with --labels-complete that there are none in that time";
 /// A warning names at most this many periods.
 const LISTED_MAX: usize = 5;
 
@@ -19,6 +19,7 @@ pub(super) struct LabelWarnings<'a> {
     pub(super) source: &'a str,
     pub(super) extent: &'a SourceExtent,
     pub(super) known: &'a KnownTimes,
+    pub(super) confirmed: &'a ConfirmedPeriods,
 }
 
 impl LabelWarnings<'_> {
@@ -29,7 +30,7 @@ impl LabelWarnings<'_> {
         let mut reached = BTreeSet::new();
         for window in windows.filter(|window| matches!(known.of(window), WindowKnowledge::Doubtful)) {
             rows += 1;
-            reached.extend(known.silences_in(&window).map(|silence| (silence.start, silence.end)));
+            reached.extend(known.unconfirmed_silences_in(&window).map(|silence| (silence.start, silence.end)));
         }
 
         let describe = |(start, end): (Timestamp, Timestamp)| {
@@ -43,27 +44,36 @@ impl LabelWarnings<'_> {
     }
 
     /// Warns if events may be missing in the windows of the rows that have a label.
-    pub(super) fn about_doubts(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
-        let Self { label, source, extent, known } = self;
-        let labelled = windows.filter(|window| known.of(window) == WindowKnowledge::Known);
-        if extent.counted_events < EVENTS_MIN {
-            let all = labelled.reduce(|all, window| all.start.min(window.start)..all.end.max(window.end))?;
-            let start = all.start;
-            return (all.end - start > HOLE_MIN).then(|| format!(
-                "the label `{label}` may be too low: it counts fewer than {EVENTS_MIN} events of `{source}` from {start} on, which are too few to show whether some are missing; {ADVICE}"
-            ));
-        }
+    pub(super) fn about_labelled_rows(&self, windows: impl Iterator<Item = Range<Timestamp>> + Clone) -> Vec<String> {
+        let Self { extent, known, confirmed, .. } = self;
+        let unconfirmed =
+            windows.filter(|window| known.of(window) == WindowKnowledge::Known && !confirmed.covers(window));
+        let all = unconfirmed.clone().reduce(|all, window| all.start.min(window.start)..all.end.max(window.end));
+        let Some(all) = all else { return Vec::new() };
 
+        // The times of left-out records are unknown, so they may belong to any window.
+        let about_rate =
+            if extent.counted_events < EVENTS_MIN { self.about_few_events(&all) } else { self.about_dips(unconfirmed) };
+        [self.about_late_records(&all), self.about_unusable_records(&all), about_rate].into_iter().flatten().collect()
+    }
+
+    fn about_few_events(&self, Range { start, end }: &Range<Timestamp>) -> Option<String> {
+        let Self { label, source, .. } = self;
+        (*end - *start > HOLE_MIN).then(|| format!(
+            "the label `{label}` may be too low: it counts fewer than {EVENTS_MIN} events of `{source}` from {start} to {end}, which are too few to show whether some are missing; {ADVICE}"
+        ))
+    }
+
+    fn about_dips(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
+        let Self { label, source, extent, known, confirmed } = self;
         // The edge of a silence has few events too, but those are not in doubt.
-        let is_edge = |doubt: &&DoubtfulPeriod| {
-            let Range { start, end } = doubt.period;
-            known.silences_in(&doubt.period).any(|it| it.start < start + HOLE_MIN && end - HOLE_MIN < it.end)
-        };
-        let doubts = Vec::from_iter(extent.doubts.iter().filter(|doubt| !is_edge(doubt)));
+        let doubts = Vec::from_iter(extent.doubts.iter().filter(|doubt| !known.is_edge_of_silence(&doubt.period)));
+        let remainders = Vec::from_iter(doubts.iter().map(|doubt| confirmed.remainders(&doubt.period)));
         let mut rows = 0;
         let mut reached = BTreeSet::new();
-        for window in labelled {
-            let mut own = (0..doubts.len()).filter(|at| overlap(&doubts[*at].period, &window)).peekable();
+        for window in windows {
+            let is_reached = |at: &usize| remainders[*at].iter().any(|remainder| overlap(remainder, &window));
+            let mut own = (0..doubts.len()).filter(is_reached).peekable();
             rows += usize::from(own.peek().is_some());
             reached.extend(own);
         }
@@ -75,19 +85,30 @@ impl LabelWarnings<'_> {
         ))
     }
 
-    pub(super) fn about_late_records(&self) -> Option<String> {
+    fn about_late_records(&self, Range { start, end }: &Range<Timestamp>) -> Option<String> {
         let Self { label, source, extent, .. } = self;
         let late = extent.left_out.late;
         (late > 0).then(|| format!(
-            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`"
+            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`; if they were erased, or replayed before `featuregrid upgrade`, confirm the time from {start} to {end} with --labels-complete"
         ))
     }
 
-    pub(super) fn about_unusable_records(&self) -> Option<String> {
+    fn about_unusable_records(&self, Range { start, end }: &Range<Timestamp>) -> Option<String> {
         let Self { label, source, extent, .. } = self;
         let unusable = extent.left_out.unusable;
         (unusable > 0).then(|| format!(
-            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, and then confirm with --labels-until that none is missing"
+            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, and then confirm the time from {start} to {end} with --labels-complete"
+        ))
+    }
+
+    /// Warns of the `rows` with the flag `inexact_input`. `fields` are those that the label reads.
+    pub(super) fn about_flags(&self, rows: usize, fields: &BTreeSet<&str>) -> Option<String> {
+        let Self { label, source, .. } = self;
+        let fields = Vec::from_iter(fields.iter().map(|field| format!("`{field}`"))).join(" or ");
+        let cause =
+            if fields.is_empty() { "an approximate lookup".to_owned() } else { format!("a null or unusable {fields}") };
+        (rows > 0).then(|| format!(
+            "the label `{label}` may be wrong in {rows} rows with the flag `inexact_input`, whose windows have events of `{source}` with {cause}; correct these events, or exclude them with `!is_null(FIELD)` in the `where` of the label's feature"
         ))
     }
 }

@@ -37,6 +37,7 @@ _ARGUMENTS = {
     "--arrival-column": "`arrival_column`",
     "--allow-gap": "allow_gap=True",
     "--append": "append=True",
+    "--labels-complete": "`labels_complete`",
     "--labels-until": "`labels_until`",
     "--spine-from": "`spine_from`",
     "add them with --events": "add them to `events`",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, cast, overload
@@ -59,6 +59,7 @@ class EvaluateOptions(TypedDict, total=False):
     where: str | None
     labels: Mapping[str, str] | None
     labels_until: Time | None
+    labels_complete: Mapping[str, Sequence[tuple[Time, Time]]] | None
 
 
 class TrainingOptions(EvaluateOptions, total=False):
@@ -122,6 +123,7 @@ def training_set(
     where: str | None = None,
     labels: Mapping[str, str] | None = None,
     labels_until: Time | None = None,
+    labels_complete: Mapping[str, Sequence[tuple[Time, Time]]] | None = None,
 ) -> Any:
     """Returns a copy of the spine with a column NAME and NAME__status for each feature, and the column `flags`.
 
@@ -172,8 +174,10 @@ def training_set(
         where: With `spine_from`, a condition on the fields of the rows, for example "amount > 0".
         labels: Further columns, such as `{"fraud": "disputes:count_30d"}`. Each has a feature over the rolling window
             that begins at the row's time, and is null until its source is complete beyond that window.
-        labels_until: The time until which the events of the labels are complete. Default: the end of the event history,
-            or the newest event in the files or frames.
+        labels_until: The time at which the events of the labels end, if that is after the newest one. Default: the end
+            of the event history, or the newest event in the files or frames.
+        labels_complete: For each label, the periods in which none of its events is missing, such as a holiday:
+            `{"fraud": [(start, end)]}`. A silence in such a period makes no label null, and a dip causes no warning.
     """
     # Imported late, because reads must work without pyarrow.
     optional_import("pyarrow")
@@ -194,6 +198,8 @@ def training_set(
     event_flags = flags(own_event=own_event, where=where, **times)
     if spine_from is None and event_flags:
         raise InvalidRequest("`own_event`, `start`, `until` and `where` need `spine_from`; filter the spine instead")
+    if not labels and (labels_complete or labels_until is not None):
+        raise InvalidRequest("`labels_until` and `labels_complete` need `labels`")
     if spine_from is None:
         known = known or "as-known"
 
@@ -201,6 +207,7 @@ def training_set(
     options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone, progress="json")
     options += flags(labels_until=_time_text(labels_until, "labels_until", zone))
     options += [f"--label={name}={reference}" for name, reference in (labels or {}).items()]
+    options += _confirmation_flags(labels_complete or {}, zone)
     table = None if spine is None or isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)
     active = load(definitions, variables)
     loaded = _served_version(definitions, table) or active
@@ -253,6 +260,22 @@ def evaluate(definitions: Definitions, events: Any, spine: ArrowStream, **option
 def evaluate(definitions: Definitions, events: Any, spine: Any = None, **options: Unpack[EvaluateOptions]) -> Any:
     """Tries definitions on events, without a node. This is `training_set` with `known="as-happened"`."""
     return training_set(definitions, events, spine, known="as-happened", **options)
+
+
+def _confirmation_flags(periods_by_label: object, zone: str | None) -> list[str]:
+    mistake = '`labels_complete` must be a dict such as {"fraud": [(start, end)]}'
+    if not isinstance(periods_by_label, Mapping):
+        raise InvalidRequest(mistake)
+    arguments = []
+    for label, periods in periods_by_label.items():
+        if not isinstance(periods, Sequence):
+            raise InvalidRequest(mistake)
+        for period in periods:
+            if not isinstance(period, tuple | list) or len(period) != 2 or any(time is None for time in period):
+                raise InvalidRequest(mistake)
+            start, end = (_time_text(time, "labels_complete", zone) for time in period)
+            arguments.append(f"--labels-complete={label}={start}..{end}")
+    return arguments
 
 
 def _time_text(time: Time | None, name: str, zone: str | None) -> str | None:

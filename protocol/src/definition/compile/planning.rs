@@ -98,7 +98,7 @@ pub(super) fn plan(
         ladders,
         backfilled,
         table: None,
-        keeps_all_rows: false,
+        is_label: false,
     }
 }
 

@@ -129,7 +129,7 @@ fn plan_view(
         request: Vec::new(),
         backfilled,
         table: Some(row),
-        keeps_all_rows: false,
+        is_label: false,
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         features: features.into(),
         backfilled: None,
         table: None,
-        keeps_all_rows: false,
+        is_label: false,
     };
     Plan {
         index: ControlIndex(0),

@@ -258,12 +258,13 @@ sources:
   payments:
     fields: {{ card: card, shop: {{ path: shop, type: text }}, amount: {{ path: amount, type: int }} }}
     event_timestamp: ts
+    event_id: id
 feature_views:
   next: {{ entity: card, source: payments, {view} features: {{ paid: {{ {feature}, window: 1h }} }} }}
 """
     usual = {"card": 0, "shop": "a", "amount": 1}
     numbered = enumerate([{}, {"card": 1}, *paid], start=-2)
-    rows = [usual | {"ts": START + timedelta(minutes=number, seconds=1)} | own for number, own in numbered]
+    rows = [usual | {"id": f"p{at}", "ts": START + timedelta(minutes=at, seconds=1)} | own for at, own in numbered]
     spine = pd.DataFrame({"card": [0, 1], "as_of": START})
     options: dict[str, Any] = {"labels": {"label": "next:paid"}, "labels_until": START + timedelta(hours=2)}
     return fg.evaluate(definitions, rows, spine, **options)
@@ -293,6 +294,15 @@ def test_label_is_flagged_if_an_event_of_its_window_lacks_a_field(view: str, fea
 def test_label_ignores_the_nulls_of_events_that_it_does_not_count() -> None:
     paid: list[dict[str, Any]] = [{}, {"shop": "b", "amount": None}, {"card": 1}]
     assert paid_label("", "sum: amount, where: shop == 'a'", paid)["label"].tolist() == [1, 1]
+
+    paid = [{}, {"shop": None, "card": None}, {"card": 1}]
+    assert paid_label("where: shop == 'a',", "sum: amount", paid)["label"].tolist() == [1, 1]
+
+
+def test_label_counts_the_corrected_copy_of_an_event_that_its_view_has_not_matched() -> None:
+    paid: list[dict[str, Any]] = [{"id": "same", "shop": None}, {"id": "same", "amount": 5}, {"card": 1}]
+    with pytest.warns(fg.DataWarning, match="`inexact_input`"):
+        assert paid_label("where: shop == 'a',", "sum: amount", paid)["label"].tolist() == [5, 1]
 
 
 @pytest.mark.parametrize("place", ["view", "feature"])

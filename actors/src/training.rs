@@ -5,7 +5,7 @@
 //!
 //! 1. Decode the records of each partition in offset order (`history`; `drafts` does most of this in parallel). Select
 //!    the rows of the requested keys (`filter`), and distribute them over buckets (`rows`). Summarize what else is
-//!    needed from the log (`facts`, `timeline`).
+//!    needed from the log (`facts`, `timeline`, `counted`).
 //! 2. Replay each bucket (`replay`). Drop repeated events (`duplicates`), order the rows by the queries that must see
 //!    them (`schedule`), and pass one entity at a time through a shard.
 //!
@@ -20,6 +20,7 @@
 //! `import_stages` tells which imported rows a served reply has seen.
 
 mod clocks;
+mod counted;
 mod drafts;
 mod duplicates;
 mod event_rows;
@@ -36,11 +37,12 @@ mod schedule;
 mod timeline;
 
 pub use clocks::{ClockAdvance, PartitionCutoff, QueryClocks};
+pub use counted::CountedMeasure;
 pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
 pub use event_rows::{EventCollector, EventPlace, EventRows};
 pub use facts::{HistoryFacts, PartitionSpan, ViewEvents};
 pub use filter::KeyFilter;
-pub use history::{AcceptedDrafts, CountedMeasure, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
+pub use history::{AcceptedDrafts, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
 pub use import_stages::{ImportStages, ServedImport, import_of};
 pub use in_memory::MemorySpillFile;
 pub use queries::{

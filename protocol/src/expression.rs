@@ -337,6 +337,25 @@ impl Expression {
         if let ExpressionKind::Call(_, arguments) = &self.kind { arguments } else { &[] }
     }
 
+    /// A test of whether a `? :` that is evaluated has a null condition, and so takes its last branch. `None` if there
+    /// is no `? :` outside the functions of lists.
+    #[must_use]
+    pub fn null_condition_test(&self) -> Option<Self> {
+        let test = |function, arguments| Self::call(function, arguments, ValueType::Bool);
+        let tests = match (&self.kind, self.arguments()) {
+            (ExpressionKind::Call(ExpressionFunction::List(_), _), _) => Vec::new(),
+            (ExpressionKind::Call(ExpressionFunction::If, _), [condition, then, otherwise]) => {
+                let never = || Self::literal(ExpressionLiteral::Bool(false), ValueType::Bool);
+                let [then, otherwise] = [then, otherwise].map(|it| it.null_condition_test().unwrap_or_else(never));
+                let in_branch = test(ExpressionFunction::If, vec![condition.clone(), then, otherwise]);
+                let is_null = test(ExpressionFunction::IsNull, vec![condition.clone()]);
+                [is_null, in_branch].into_iter().chain(condition.null_condition_test()).collect()
+            }
+            (_, arguments) => arguments.iter().filter_map(Self::null_condition_test).collect(),
+        };
+        (!tests.is_empty()).then(|| test(ExpressionFunction::Or, tests))
+    }
+
     /// The distinct inputs with their types, in order of first use.
     #[must_use]
     pub fn inputs(&self) -> Vec<(usize, ValueType)> {

@@ -437,8 +437,9 @@ pub struct ViewPlan {
     /// Set for the view of a table, which has neither features nor derived ones.
     #[serde(skip)]
     pub table: Option<TableRow>,
-    /// Set in the private plan of a training set's label. Exact windows then keep any number of rows in a tile, and an
-    /// event whose value or filter is null flags the result, because it may be an outcome that has lost a field.
+    /// Set in the private plan of a training set's label. Exact windows then keep any number of rows in a tile, and
+    /// the copy of an event never counts, however late it comes. An event whose value or condition is null flags the
+    /// result, because it may be an outcome that has lost a field.
     #[serde(skip)]
     pub is_label: bool,
 }

@@ -123,7 +123,7 @@ struct Condition {
     needs: RequiredCells,
     filter: CompiledFilter,
     undecided: Option<UndecidedCheck>,
-    /// Holds if the filter is null. Only set in the view of a label.
+    /// Holds if the filter, or a condition of `? :` in it, is null. Only set in the view of a label.
     is_null: Option<CompiledFilter>,
 }
 
@@ -173,6 +173,8 @@ struct CompiledMeasure {
     is_record: bool,
     /// What a null value counts as.
     on_null: MeasureOutcome,
+    /// Holds if a condition of `? :` in the value is null. Only set in the view of a label.
+    has_null_condition: Option<CompiledFilter>,
 }
 
 /// The result of evaluating a measure for one event.
@@ -216,8 +218,9 @@ impl Condition {
 
     fn of_view(view: &ViewPlan, expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         let is_null = view.is_label.then(|| {
-            let test = Expression::call(ExpressionFunction::IsNull, vec![expression.clone()], ValueType::Bool);
-            CompiledFilter::new(&test, inputs)
+            let is_null = Expression::call(ExpressionFunction::IsNull, vec![expression.clone()], ValueType::Bool);
+            let tests = [is_null].into_iter().chain(expression.null_condition_test()).collect();
+            CompiledFilter::new(&Expression::call(ExpressionFunction::Or, tests, ValueType::Bool), inputs)
         });
         Self { is_null, ..Self::new(expression, inputs) }
     }
@@ -262,7 +265,6 @@ impl ViewProjector {
 
         let mut distinct_filters: Vec<&Expression> = Vec::new();
         let mut measures = Vec::new();
-        let on_null = if view.is_label { MeasureOutcome::Bad } else { MeasureOutcome::Null };
         for measure in &view.measures {
             let filter = measure.filter.as_ref().map(|filter| {
                 distinct_filters.iter().position(|known| *known == filter).unwrap_or_else(|| {
@@ -270,7 +272,7 @@ impl ViewProjector {
                     distinct_filters.len() - 1
                 })
             });
-            measures.push(CompiledMeasure::new(measure, filter, on_null, &mut inputs));
+            measures.push(CompiledMeasure::new(view, measure, filter, &mut inputs));
         }
 
         let filters =
@@ -434,7 +436,7 @@ impl ViewProjector {
 }
 
 impl CompiledMeasure {
-    fn new(measure: &Measure, filter: Option<usize>, on_null: MeasureOutcome, inputs: &mut ExpressionInputs) -> Self {
+    fn new(view: &ViewPlan, measure: &Measure, filter: Option<usize>, inputs: &mut ExpressionInputs) -> Self {
         let value = measure.value.as_ref().map(|(expression, value_type)| {
             let needs = RequiredCells::of(expression, inputs);
             let program = match value_type {
@@ -445,13 +447,16 @@ impl CompiledMeasure {
         });
         let rank =
             measure.rank.as_ref().map(|rank| (RequiredCells::of(rank, inputs), CompiledExpression::new(rank, inputs)));
+        let label_value = measure.value.as_ref().filter(|_| view.is_label);
+        let null_condition_test = label_value.and_then(|(value, _)| value.null_condition_test());
         Self {
             filter,
             value,
             rank,
             text_bytes_max: measure.text_bytes_max(),
             is_record: measure.items() == MeasureType::Records,
-            on_null,
+            on_null: if view.is_label { MeasureOutcome::Bad } else { MeasureOutcome::Null },
+            has_null_condition: null_condition_test.map(|test| CompiledFilter::new(&test, inputs)),
         }
     }
 
@@ -477,6 +482,9 @@ impl CompiledMeasure {
         }
 
         let arguments = cells.row(event);
+        if self.has_null_condition.as_ref().is_some_and(|test| test.holds(&arguments)) {
+            return Ok(MeasureOutcome::Bad);
+        }
         let outcome = match &self.rank {
             None => program.run(&arguments, |cell| self.append(cell, row, texts)),
             Some((_, rank_program)) => match rank_program.run(&arguments, rank_of) {

@@ -22,7 +22,7 @@ const ID_BYTES: usize = 128;
 /// Partition, view, key hash and id hash: the scope of an id is the same as in serving.
 type ScopedId = (PartitionId, u16, u64, u128);
 
-/// A row with the rule `Earliest`. Sorting makes the rows with one id adjacent, the earliest first.
+/// A row with the rule `Earliest`, or of a label. Sorting makes the rows with one id adjacent, the earliest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TimedRow {
     id: ScopedId,
@@ -47,7 +47,9 @@ impl DuplicateRows {
         let bitmap_words = if id_count == 0 { 0 } else { list.rows.div_ceil(64) };
         let mut found = Self(vec![0; bitmap_words]);
         // One pass per share, and none if no row has an id.
-        let shares = (id_count * ID_BYTES).div_ceil(memory.max(1)) as u64;
+        let has_label = queries.plan.views.iter().any(|view| view.is_label);
+        let id_bytes = if has_label { ID_BYTES + size_of::<TimedRow>() } else { ID_BYTES };
+        let shares = (id_count * id_bytes).div_ceil(memory.max(1)) as u64;
 
         for share in 0..shares {
             found.add_share(queries, chunks(), share, shares)?;
@@ -66,6 +68,7 @@ impl DuplicateRows {
         let plan = &queries.plan;
         let mut known = KnownIds::default();
         let mut timed = Vec::new();
+        let mut of_label = Vec::new();
         let mut indexes = 0..;
         for chunk in chunks {
             for ((RowOrigin { partition, rule, .. }, row), index) in chunk?.iter().zip(&mut indexes) {
@@ -77,6 +80,12 @@ impl DuplicateRows {
 
                 let view = &plan.views[usize::from(row.head.view)];
                 let source = plan.source_of(view);
+                let timed_row = || TimedRow {
+                    id: (partition, row.head.view, row.head.hash.0, id.hash),
+                    time: row.head.ts,
+                    index,
+                    offset: row.head.place.offset(),
+                };
                 match rule {
                     // The replay always drops such a row, and its id does not count.
                     DuplicateRule::Always => {}
@@ -86,18 +95,12 @@ impl DuplicateRows {
                         let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
                         if !is_new {
                             self.insert(index);
+                        } else if view.is_label && rule == DuplicateRule::FirstToArrive {
+                            of_label.push(timed_row());
                         }
                     }
                     // The row with the earliest event time counts, which is known only after sorting.
-                    DuplicateRule::Earliest => {
-                        let scoped_id = (partition, row.head.view, row.head.hash.0, id.hash);
-                        timed.push(TimedRow {
-                            id: scoped_id,
-                            time: row.head.ts,
-                            index,
-                            offset: row.head.place.offset(),
-                        });
-                    }
+                    DuplicateRule::Earliest => timed.push(timed_row()),
                 }
             }
         }
@@ -105,6 +108,14 @@ impl DuplicateRows {
         timed.sort_unstable();
         for rows in timed.chunk_by(|one, next| one.id == next.id) {
             self.add_repeats(queries, rows);
+        }
+
+        // Serving counts a late copy again if its id has expired before the replay. A label knows all earlier events.
+        of_label.sort_unstable();
+        for [one, next] in of_label.array_windows() {
+            if (one.id, one.time) == (next.id, next.time) {
+                self.insert(next.index);
+            }
         }
         Ok(())
     }

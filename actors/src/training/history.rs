@@ -43,6 +43,7 @@ use thiserror::Error;
 
 pub use self::batch::AcceptedDrafts;
 use super::clocks::ClockAdvance;
+use super::counted::CountedMeasure;
 use super::event_rows::EventCollector;
 use super::facts::{HistoryFacts, PartitionSpan, ViewEvents};
 use super::filter::KeyFilter;
@@ -271,13 +272,6 @@ struct RowRetention {
     label: Option<(CountedMeasure, EventTimeline)>,
 }
 
-/// The rows of a view that count for one of its measures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CountedMeasure {
-    pub view: usize,
-    pub measure: usize,
-}
-
 impl RowRetention {
     /// Stores a row if its entity may be queried. `is_repeated` marks a replayed dead letter whose original was read
     /// too.
@@ -291,9 +285,8 @@ impl RowRetention {
         is_repeated: bool,
     ) {
         self.views[usize::from(row.head.view)].add_row(row);
-        if let Some((CountedMeasure { view, measure }, times)) = &mut self.label
-            && *view == usize::from(row.head.view)
-            && (row.head.present & !row.head.bad) >> *measure & 1 == 1
+        if let Some((counted, times)) = &mut self.label
+            && counted.counts(row)
         {
             times.add(row.head.ts, 0);
         }

@@ -21,14 +21,15 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, QualifiedName, ServiceResult, Window, WindowShift};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::Value;
 
 use self::confirmed::ConfirmedPeriods;
-use self::known_times::{KnownTimes, SourceExtent, WindowKnowledge};
+use self::known_times::{KnownTimes, SourceExtent, StatedEnd, WindowKnowledge};
 use self::warnings::LabelWarnings;
 use crate::checks::HistoryChecks;
 use crate::events::EventInput;
 use crate::progress::TrainingProgress;
-use crate::results::TrainingResults;
+use crate::results::{TrainingColumn, TrainingResults};
 use crate::spine::{Spine, SpineRow};
 use crate::{JobPurpose, StoredPast, TrainingJob, TrainingOptions, TrainingSet, output};
 
@@ -87,13 +88,14 @@ impl TrainingLabel {
     /// Parses `NAME=FROM..UNTIL`, and notes that the events of the label with that name are complete in that time.
     ///
     /// # Errors
-    /// The argument is malformed, or names none of the `labels`.
+    /// The argument is malformed, names none of the `labels`, or ends in the future.
     pub fn confirm(labels: &mut [Self], argument: &str, zone: Option<&str>) -> anyhow::Result<()> {
         let (name, period) = confirmed::parse(argument, zone)?;
         let Some(label) = labels.iter_mut().find(|label| label.name == name) else {
             let names = Vec::from_iter(labels.iter().map(|label| label.name.as_str()));
             bail!("there is no label `{name}`; the labels are: {}", names.join(", "));
         };
+        check_is_past(period.end)?;
         label.confirmed.add(period);
         Ok(())
     }
@@ -119,26 +121,40 @@ impl TrainingLabel {
     fn counted_measure(&self, plan: &Plan) -> CountedMeasure {
         let view = &plan.views[self.result.view];
         let feature = &view.features[self.result.result];
-        CountedMeasure { view: self.result.view, measure: view.ladders[feature.ladder].columns[feature.column].measure }
+        CountedMeasure::new(plan, self.result.view, view.ladders[feature.ladder].columns[feature.column].measure)
     }
 
-    /// The fields that the label's value and conditions depend on.
-    fn fields(&self) -> BTreeSet<&str> {
+    /// Warns of the flagged and the estimated values among the `rows` of the label's column.
+    fn warnings_about_values(&self, column: &TrainingColumn, rows: usize, describe: &LabelWarnings<'_>) -> Vec<String> {
         let view = &self.plan.views[self.result.view];
         let measure = &view.measures[self.counted_measure(&self.plan).measure];
         let value = measure.value.iter().map(|(value, _)| value);
         let expressions = value.chain(&measure.rank).chain(&measure.filter).chain(&view.filter);
         let fields = &self.plan.sources[self.source].fields;
-        expressions.flat_map(Expression::inputs).map(|(slot, _)| fields[slot].name.as_str()).collect()
+        let used = expressions.flat_map(Expression::inputs).map(|(slot, _)| fields[slot].name.as_str()).collect();
+        let flagged = column.marks(0..rows).iter().filter(|mark| mark.has_inexact_input()).count();
+
+        let counts =
+            (0..rows).filter_map(|row| if let Value::Int(count) = column.value(row) { Some(count) } else { None });
+        let operator = view.features[self.result.result].operator;
+        let about_estimates = describe.about_estimates(operator, measure.exact_limits(), counts.max().unwrap_or(0));
+        describe.about_flags(flagged, &used).into_iter().chain(about_estimates).collect()
     }
+}
+
+/// Refuses a statement about events that have not happened yet, which is usually a mistyped year.
+fn check_is_past(time: Timestamp) -> anyhow::Result<()> {
+    ensure!(time <= clock::wall(), "{time} is in the future, so its events cannot be complete; give an earlier time");
+    Ok(())
 }
 
 impl LabelJob<'_> {
     /// Finds the mistakes that need no pass over the events.
     ///
     /// # Errors
-    /// A name is taken, the spine lacks a join key, or an input cannot be read twice.
+    /// A name is taken, the spine lacks a join key, an input cannot be read twice, or the stated end is in the future.
     pub fn check(&self, plan: &Plan, spine: &Spine) -> anyhow::Result<()> {
+        self.until.map(check_is_past).transpose().context("--labels-until")?;
         let mut taken = output::column_names(spine, TrainingResults::names(plan, spine));
         for label in self.labels {
             let name = &label.name;
@@ -193,7 +209,7 @@ impl LabelJob<'_> {
         let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
         let extent = SourceExtent::of(&plan, label.source, &report, history_end);
         let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
-        let known = KnownTimes::new(&extent, self.until, confirmed, &first_window).with_context(no_events)?;
+        let known = KnownTimes::new(&extent, self.stated_end(), confirmed, &first_window).with_context(no_events)?;
         let is_known = |row: usize| known.of(&window(starts[row])) == WindowKnowledge::Known;
         let unknown = set.answers.add_label(name, answers, is_known);
         set.report.unknown_labels.push((name.clone(), unknown));
@@ -215,12 +231,17 @@ impl LabelJob<'_> {
             ));
         }
         warnings.extend(describe.about_labelled_rows(windows));
-        let marks = set.answers.labels().last().map_or_default(|column| column.marks(0..starts.len()));
-        let flagged = marks.iter().filter(|mark| mark.has_inexact_input()).count();
-        warnings.extend(describe.about_flags(flagged, &label.fields()));
+        if let Some(column) = set.answers.labels().last() {
+            warnings.extend(label.warnings_about_values(column, starts.len(), &describe));
+        }
         warnings.retain(|warning| !set.report.warnings.contains(warning));
         set.report.warnings.extend(warnings);
         Ok(())
+    }
+
+    fn stated_end(&self) -> Option<StatedEnd> {
+        let sources = BTreeSet::from_iter(self.labels.iter().map(|label| label.plan.sources.root_source(label.source)));
+        Some(StatedEnd { time: self.until?, is_of_one_source: sources.len() == 1 })
     }
 
     /// Reads the feature of the label for each row of `set`, this long after the start of its window.

@@ -240,7 +240,7 @@ def test_label_warning_names_the_longest_silence_first() -> None:
 def test_confirmed_holiday_hides_no_later_outage() -> None:
     hours = [hour / 10 + 0.05 for hour in range(4800) if not (960 <= hour < 1200 or 2400 <= hour < 3360)]
     with pytest.warns(fg.DataWarning, match="null in 1 rows.*: from 2024-01-10T23:57[^,]*;"):
-        assert label_of_days(hours, [2, 4, 12], labels_complete=complete_days(3, 6)) == [20, 0, None]
+        assert label_of_days(hours, [2, 4, 12], labels_complete=complete_days(4, 5)) == [20, 0, None]
 
 
 def test_stated_end_of_the_events_hides_no_outage() -> None:
@@ -276,6 +276,7 @@ feature_views:
         ("", "sum: amount", "amount"),
         ("", "count: true, where: amount > 0", "amount"),
         ("", "sum: amount, where: shop == 'a'", "shop"),
+        ("", "sum: \"shop == 'a' ? amount : 0\"", "shop"),
         ("where: shop == 'a',", "sum: amount", "shop"),
         ("where: shop == 'a',", "count: true", "shop"),
     ],
@@ -299,17 +300,42 @@ def test_label_ignores_the_nulls_of_events_that_it_does_not_count() -> None:
     assert paid_label("where: shop == 'a',", "sum: amount", paid)["label"].tolist() == [1, 1]
 
 
+def test_label_ignores_a_null_in_a_branch_that_is_not_taken() -> None:
+    paid: list[dict[str, Any]] = [{}, {"shop": "b", "amount": None}, {"card": 1}]
+    feature = "sum: \"shop == 'a' ? (amount > 0 ? 1 : 0) : 0\""
+    assert paid_label("", feature, paid)["label"].tolist() == [1, 1]
+
+
+def test_label_can_be_a_text() -> None:
+    assert paid_label("", "last: shop", [{"shop": "b"}, {"card": 1}])["label"].tolist() == ["b", "a"]
+
+
+@pytest.mark.parametrize("feature", ["distinct_count: amount", "median: amount"])
+def test_label_warns_if_it_may_be_an_estimate(feature: str) -> None:
+    paid = [{"amount": number, "ts": START + timedelta(seconds=number)} for number in range(1, 301)]
+    paid_label("", feature, paid[:50])
+    with pytest.warns(fg.DataWarning, match="is an estimate"):
+        paid_label("", feature, paid)
+
+
 def test_label_counts_the_corrected_copy_of_an_event_that_its_view_has_not_matched() -> None:
     paid: list[dict[str, Any]] = [{"id": "same", "shop": None}, {"id": "same", "amount": 5}, {"card": 1}]
     with pytest.warns(fg.DataWarning, match="`inexact_input`"):
         assert paid_label("where: shop == 'a',", "sum: amount", paid)["label"].tolist() == [5, 1]
 
 
-@pytest.mark.parametrize("place", ["view", "feature"])
-def test_label_warns_of_a_gap_in_the_events_that_its_condition_takes(place: str) -> None:
-    on_view, on_feature = ("where: card == 0, ", "") if place == "view" else ("", "where: card == 0, ")
+@pytest.mark.parametrize(
+    ("view", "feature"),
+    [
+        ("where: card == 0,", "count: true"),
+        ("", "count: true, where: card == 0"),
+        ("", "any: card == 0"),
+        ("", "sum: 'card == 0 ? 1 : 0'"),
+    ],
+)
+def test_label_warns_of_a_gap_in_the_events_that_its_condition_takes(view: str, feature: str) -> None:
     definitions = DEFINITIONS.replace("fields: { card: card }", "fields: { card: { path: card, type: int } }").replace(
-        "chargebacks, features: { count: { ", f"chargebacks, {on_view}features: {{ count: {{ {on_feature}"
+        "chargebacks, features: { count: { count: true", f"chargebacks, {view} features: {{ count: {{ {feature}"
     )
     times = [START + timedelta(minutes=10 * number + 1) for number in range(3000)]
     chargebacks = pd.DataFrame({"card": [int(5 <= (it - START).days < 10) for it in times], "ts": times})
@@ -409,6 +435,8 @@ def test_selected_rows_keep_their_values_and_copies_have_no_row() -> None:
         ({"labels_complete": complete_days(0, 1)}, "need `labels`"),
         ({"labels": FRAUD, "labels_complete": {"fraud": (START, START)}}, "must be a dict"),
         ({"labels": FRAUD, "labels_complete": complete_days(1, 0)}, "is not before"),
+        ({"labels": FRAUD, "labels_complete": complete_days(0, 70_000)}, "is in the future"),
+        ({"labels": FRAUD, "labels_until": START + timedelta(days=70_000)}, "is in the future"),
         ({"labels": {"other": "disputes:count_2h"}, "labels_complete": complete_days(0, 1)}, "the labels are: other"),
     ],
 )

@@ -168,6 +168,8 @@ pub(super) struct ViewDraft {
     pub(super) derived: Vec<DerivedDraft>,
     /// `None` where the section could not be read.
     pub(super) request: Option<Vec<RequestValueDraft>>,
+    /// See [`ViewPlan::is_label`](crate::plan::ViewPlan::is_label).
+    pub(super) is_label: bool,
 }
 
 /// A line of `request`.

@@ -9,6 +9,7 @@ use crate::plan::{MissingPolicy, QualifiedName, Window, default_hop};
 /// Makes the rolling window of `label` exact, and gives an entity without events the value of an empty window.
 pub(super) fn prepare(draft: &mut DefinitionsDraft, label: QualifiedName<'_>) {
     for view in draft.views.iter_mut().flatten().filter(|view| view.name.value == label.view) {
+        view.is_label = true;
         view.missing = MissingPolicy::Empty;
         view.max_age = None;
         let results = view.features.iter_mut().flat_map(|feature| &mut feature.results);

@@ -21,7 +21,7 @@ use crate::diagnostics::suggest;
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::limits::DEFINITIONS_BYTES_MAX;
-use crate::plan::{ObjectKind, Plan, QualifiedName, ViewPlan};
+use crate::plan::{ObjectKind, Plan, QualifiedName};
 use crate::yaml::{self, YamlNode};
 
 /// Submitted definitions, merged into the single text that a cluster stores. Plans are always compiled from that text.
@@ -178,13 +178,9 @@ impl DefinitionSet {
         self.compile(EntryCompiler { level, ..EntryCompiler::new(None, ControlIndex(0)) })
     }
 
-    /// Like [`Self::plan`], but the view of `label` follows the rules of [`ViewPlan::is_label`].
+    /// Like [`Self::plan`], but the view of `label` follows the rules of [`crate::plan::ViewPlan::is_label`].
     pub fn plan_for_label(&self, label: QualifiedName<'_>) -> Result<Plan, DefinitionErrors> {
-        let mut plan =
-            self.compile(EntryCompiler { label: Some(label), ..EntryCompiler::new(None, ControlIndex(0)) })?;
-        let views = plan.views.iter().map(|view| ViewPlan { is_label: view.name == label.view, ..view.clone() });
-        plan.views = Vec::from_iter(views).into();
-        Ok(plan)
+        self.compile(EntryCompiler { label: Some(label), ..EntryCompiler::new(None, ControlIndex(0)) })
     }
 
     /// Compiles the set as the next plan of a cluster at `level`.

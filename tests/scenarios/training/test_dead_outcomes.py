@@ -1,7 +1,6 @@
 """A label says that its source has late records or dead letters."""
 
 import json
-import re
 import time
 
 from kafka_topics import Topic
@@ -15,6 +14,7 @@ sources:
     kafka: { topic: TOPIC }
     fields: { card: card }
     event_timestamp: ts
+    event_id: id
     allowed_lateness: 1m
   enriched: { from: chargebacks, with: { earlier: disputes }, fields: { rank: earlier.count } }
 feature_views:
@@ -37,7 +37,7 @@ class Outcomes:
         self.node = servers.node("--definitions", self.definitions, *flags).ready()
 
     def outcome(self, minute, **members):
-        return json.dumps({"card": "c1", "ts": (self.start + 60 * minute + 1) * 1000} | members)
+        return json.dumps({"id": minute, "card": "c1", "ts": (self.start + 60 * minute + 1) * 1000} | members)
 
     def replay(self, reason):
         until("a record is replayed", lambda: self.node.json("dlq", "replay", "--reason", reason)[-1]["replayed"])
@@ -52,21 +52,31 @@ class Outcomes:
         return json.loads(output.read_text().splitlines()[0])["features"]["fraud"], warnings
 
 
-def test_label_warns_of_malformed_outcomes_until_it_is_confirmed(servers, kafka):
+def test_label_warns_of_malformed_outcomes_whatever_is_confirmed(servers, kafka):
     outcomes = Outcomes(servers, kafka)
     outcomes.topic.produce(["{broken"])
-    label, warnings = outcomes.label("disputes:count")
+    start, end = (time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(outcomes.start + it)) for it in (0, 1800))
+    confirmations = ["--labels-until", end, "--labels-complete", f"fraud={start}..{end}"]
+    label, warnings = outcomes.label("disputes:count", *confirmations)
     assert label == 10 and "1 records of `chargebacks` became dead letters" in warnings
 
-    start, end = re.search(r"confirm the time from (\S+) to (\S+) with", warnings).groups()
-    assert "dead letters" in outcomes.label("disputes:count", "--labels-until", end)[1]
-    assert "dead letters" not in outcomes.label("disputes:count", "--labels-complete", f"fraud={start}..{end}")[1]
+
+def test_replayed_copy_of_an_outcome_counts_once(servers, kafka):
+    outcomes = Outcomes(servers, kafka)
+    outcomes.topic.produce([outcomes.outcome(5)])
+    assert outcomes.label("disputes:count")[0] == 10
+    assert "features count it twice" in outcomes.node.command("dlq", "replay", "--dry-run").stderr
+
+    outcomes.replay("late")
+    for feature in ("disputes:count", "ranked:disputed"):
+        label, warnings = outcomes.label(feature)
+        assert label == 10 and "were late" not in warnings
 
 
 def test_other_admitted_records_hide_no_late_outcome(servers, kafka):
     outcomes = Outcomes(servers, kafka)
-    admitted = {"value": outcomes.outcome(20), "headers": {"featuregrid-admit": "1"}}
-    outcomes.topic.produce([outcomes.outcome(5), outcomes.outcome(30, card=None), admitted])
+    admitted = {"value": outcomes.outcome(20, id="admitted"), "headers": {"featuregrid-admit": "1"}}
+    outcomes.topic.produce([outcomes.outcome(5, id="late"), outcomes.outcome(30, card=None), admitted])
     outcomes.replay("rejected")
     label, warnings = outcomes.label("disputes:count")
     assert label == 10 and "1 records of `chargebacks` were late" in warnings
@@ -78,7 +88,7 @@ def test_other_admitted_records_hide_no_late_outcome(servers, kafka):
 
 def test_label_of_a_derived_source_warns_of_the_late_outcomes_of_its_parent(servers, kafka):
     outcomes = Outcomes(servers, kafka)
-    outcomes.topic.produce([outcomes.outcome(5)])
+    outcomes.topic.produce([outcomes.outcome(5, id="late")])
     label, warnings = outcomes.label("ranked:disputed")
     assert label == 10 and "1 records of `enriched` were late" in warnings
 

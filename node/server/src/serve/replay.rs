@@ -39,6 +39,8 @@ struct DeadLetterReplay<'a> {
     replayed: u64,
     /// The number of matched records whose event time an import covers.
     after_import: u64,
+    /// The matched late records of sources with an `event_id`, which may be copies whose ids have expired.
+    late_with_id: u64,
     /// The records that were left out, because a later import has replaced them.
     replaced: u64,
     /// The records that were left out, because they belong to erased keys.
@@ -131,6 +133,7 @@ pub(super) fn replay(
         matched: 0,
         replayed: 0,
         after_import: 0,
+        late_with_id: 0,
         replaced: 0,
         erased: 0,
         unread: 0,
@@ -223,6 +226,8 @@ impl DeadLetterReplay<'_> {
             None => {}
         }
 
+        let has_event_id = source.is_some_and(|source| source.event_id.is_some());
+        self.late_with_id += u64::from(has_event_id && dead_letter.reason == "late");
         self.matched += 1;
         if !self.dry_run {
             self.batch.push(dead_letter);
@@ -264,9 +269,12 @@ impl DeadLetterReplay<'_> {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let Self { after_import, replaced, erased, unread, claimed, unknown, .. } = *self;
+        let Self { after_import, late_with_id, replaced, erased, unread, claimed, unknown, .. } = *self;
         let twice = (after_import > 0).then(|| format!(
             "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, and otherwise only while the event history or the topic has them; to settle that, import that time again with --from and --until"
+        ));
+        let copies = (late_with_id > 0).then(|| format!(
+            "{late_with_id} of the records were late, so their `event_id` may have expired; if one is a copy of an event that has counted, features count it twice; check them with `featuregrid dlq ls` before a replay, and give the source a `dedup_window` that covers the delay of copies"
         ));
         let left_out = (replaced > 0).then(|| format!(
             "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
@@ -281,6 +289,6 @@ impl DeadLetterReplay<'_> {
         let unknown = (unknown > 0).then(|| format!(
             "{unknown} records are left out, because the topic no longer shows whether they were replayed before a restore or an interruption; to replay one nevertheless, select it with --partition and --offset"
         ));
-        [twice, left_out, erased, unread, claimed, unknown].into_iter().flatten().collect()
+        [twice, copies, left_out, erased, unread, claimed, unknown].into_iter().flatten().collect()
     }
 }

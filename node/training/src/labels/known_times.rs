@@ -180,6 +180,14 @@ fn unfilled(found: FoundHoles, replaced_until: Timestamp) -> impl Iterator<Item 
     remainders.filter(move |hole| hole.start + pause < hole.end)
 }
 
+/// The end of the events according to the user.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StatedEnd {
+    pub(super) time: Timestamp,
+    /// With labels of several sources, the user may have overlooked that one of them ends much earlier.
+    pub(super) is_of_one_source: bool,
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct KnownTimes {
     /// The unconfirmed times before the first event, if that comes late.
@@ -201,22 +209,22 @@ pub(super) enum WindowKnowledge {
 }
 
 impl KnownTimes {
-    /// `stated_end` is the end of the events according to the user, and `first_window` is the earliest window of the
-    /// label. Returns `None` if there is no input at all.
+    /// `first_window` is the earliest window of the label. Returns `None` if there is no input at all.
     pub(super) fn new(
         extent: &SourceExtent,
-        stated_end: Option<Timestamp>,
+        stated_end: Option<StatedEnd>,
         confirmed: &ConfirmedPeriods,
         first_window: &Range<Timestamp>,
     ) -> Option<Self> {
         let end = extent.history_end.or(extent.newest_event)?;
-        let until = stated_end.map_or(end, |stated| extent.history_end.map_or(stated, |end| end.min(stated)));
+        let until = stated_end.map_or(end, |stated| stated.time.min(extent.history_end.unwrap_or(Timestamp::MAX)));
         let from = extent.late_start(first_window.start).unwrap_or(Timestamp::MIN);
 
         // A cluster counts a source as complete even if it gets no events.
-        let after_events = extent.newest_event.unwrap_or(Timestamp::MIN)..end;
+        let after_events = extent.newest_event.unwrap_or(Timestamp::MIN)..end.max(until);
         // A stated end explains only a silence that lasts until the end of the input.
-        let is_unexplained = |silence: &Range<Timestamp>| stated_end.is_none() || silence.end < end;
+        let is_end_explained = stated_end.is_some_and(|stated| stated.is_of_one_source);
+        let is_unexplained = |silence: &Range<Timestamp>| !is_end_explained || silence.end < end;
         let at_edges = [
             Some(after_events).filter(|silence| silence.start + HOLE_MIN < silence.end).filter(is_unexplained),
             extent.silence_after_import(end).filter(is_unexplained),
@@ -228,7 +236,13 @@ impl KnownTimes {
         let holes = extent.holes.iter().flat_map(|found| &found.holes).chain(&extent.partition_holes).cloned();
         let silences = Vec::from_iter(holes.chain(at_edges.into_iter().flatten()));
 
-        let unconfirmed_silences = silences.iter().flat_map(|silence| confirmed.remainders(silence)).collect();
+        // A silence lasts from event to event, and so reaches a little beyond the days that the user has confirmed.
+        let pause = longest_pause(extent.mean_gap().unwrap_or_default()).min(HOLE_MIN);
+        let mut unconfirmed_silences = Vec::new();
+        for silence in &silences {
+            let is_silence = |part: &Range<Timestamp>| part == silence || part.start + pause < part.end;
+            unconfirmed_silences.extend(confirmed.remainders(silence).into_iter().filter(is_silence));
+        }
         let before_events = confirmed.remainders(&(Timestamp::MIN..from));
         Some(Self { before_events, until, silences, unconfirmed_silences })
     }
@@ -273,6 +287,10 @@ mod tests {
         Timestamp(0) + Span::seconds(3600 * number)
     }
 
+    fn end_of_one_source(number: i64) -> StatedEnd {
+        StatedEnd { time: hour(number), is_of_one_source: true }
+    }
+
     /// The knowledge about the windows of ten hours that begin at these hours.
     fn knowledge<const N: usize>(extent: &SourceExtent, stated: Option<i64>, starts: [i64; N]) -> [WindowKnowledge; N] {
         knowledge_with(extent, stated, &ConfirmedPeriods::default(), starts)
@@ -295,7 +313,7 @@ mod tests {
         starts: [i64; N],
     ) -> [WindowKnowledge; N] {
         let window = |start: i64| hour(start)..hour(start + 10);
-        let known = KnownTimes::new(extent, stated.map(hour), confirmed, &window(starts[0])).unwrap();
+        let known = KnownTimes::new(extent, stated.map(end_of_one_source), confirmed, &window(starts[0])).unwrap();
         starts.map(|start| known.of(&window(start)))
     }
 
@@ -319,6 +337,16 @@ mod tests {
         let files = files_of((0..=50).chain(80..=200).chain(240..400));
         assert_eq!(confirmed_knowledge(&files, 50..80, [45, 75, 210]), [Known, Known, Doubtful]);
         assert_eq!(confirmed_knowledge(&files, 50..70, [60, 61]), [Known, Doubtful]);
+        assert_eq!(confirmed_knowledge(&files, 51..79, [45, 75]), [Known, Known]);
+    }
+
+    #[test]
+    fn end_that_is_stated_for_several_sources_explains_no_long_silence() {
+        let stated = StatedEnd { time: hour(200), is_of_one_source: false };
+        let window = hour(150)..hour(160);
+        let of =
+            |files| KnownTimes::new(&files, Some(stated), &ConfirmedPeriods::default(), &window).unwrap().of(&window);
+        assert_eq!([of(files_of(0..100)), of(files_of(0..190))], [Doubtful, Known]);
     }
 
     #[test]
@@ -376,7 +404,10 @@ mod tests {
         assert_eq!(knowledge(&files, None, [10, 11]), [Known, Outside]);
         assert_eq!(knowledge(&files, Some(100), [90, 91]), [Known, Outside]);
         let confirmed = &ConfirmedPeriods::default();
-        assert_eq!(KnownTimes::new(&SourceExtent::default(), Some(hour(1)), confirmed, &(hour(0)..hour(1))), None);
+        assert_eq!(
+            KnownTimes::new(&SourceExtent::default(), Some(end_of_one_source(1)), confirmed, &(hour(0)..hour(1))),
+            None
+        );
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use featuregrid_protocol::limits::BUCKETS_MAX;
+use featuregrid_protocol::plan::{ExactLimits, Operator};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::time::holes::HOLE_MIN;
 
@@ -46,20 +48,26 @@ impl LabelWarnings<'_> {
     /// Warns if events may be missing in the windows of the rows that have a label.
     pub(super) fn about_labelled_rows(&self, windows: impl Iterator<Item = Range<Timestamp>> + Clone) -> Vec<String> {
         let Self { extent, known, confirmed, .. } = self;
-        let unconfirmed =
-            windows.filter(|window| known.of(window) == WindowKnowledge::Known && !confirmed.covers(window));
-        let all = unconfirmed.clone().reduce(|all, window| all.start.min(window.start)..all.end.max(window.end));
-        let Some(all) = all else { return Vec::new() };
+        let labelled = windows.filter(|window| known.of(window) == WindowKnowledge::Known);
+        if labelled.clone().next().is_none() {
+            return Vec::new();
+        }
 
-        // The times of left-out records are unknown, so they may belong to any window.
-        let about_rate =
-            if extent.counted_events < EVENTS_MIN { self.about_few_events(&all) } else { self.about_dips(unconfirmed) };
-        [self.about_late_records(&all), self.about_unusable_records(&all), about_rate].into_iter().flatten().collect()
+        let unconfirmed = labelled.filter(|window| !confirmed.covers(window));
+        let about_rate = if extent.counted_events < EVENTS_MIN {
+            self.about_few_events(unconfirmed)
+        } else {
+            self.about_dips(unconfirmed)
+        };
+        // No confirmed period dismisses left-out records, because their times are unknown.
+        [self.about_late_records(), self.about_unusable_records(), about_rate].into_iter().flatten().collect()
     }
 
-    fn about_few_events(&self, Range { start, end }: &Range<Timestamp>) -> Option<String> {
+    fn about_few_events(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
         let Self { label, source, .. } = self;
-        (*end - *start > HOLE_MIN).then(|| format!(
+        let Range { start, end } =
+            windows.reduce(|all, window| all.start.min(window.start)..all.end.max(window.end))?;
+        (end - start > HOLE_MIN).then(|| format!(
             "the label `{label}` may be too low: it counts fewer than {EVENTS_MIN} events of `{source}` from {start} to {end}, which are too few to show whether some are missing; {ADVICE}"
         ))
     }
@@ -85,20 +93,40 @@ impl LabelWarnings<'_> {
         ))
     }
 
-    fn about_late_records(&self, Range { start, end }: &Range<Timestamp>) -> Option<String> {
+    fn about_late_records(&self) -> Option<String> {
         let Self { label, source, extent, .. } = self;
         let late = extent.left_out.late;
         (late > 0).then(|| format!(
-            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`; if they were erased, or replayed before `featuregrid upgrade`, confirm the time from {start} to {end} with --labels-complete"
+            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`; this number includes the records that were erased, sent again, or replayed before `featuregrid upgrade`"
         ))
     }
 
-    fn about_unusable_records(&self, Range { start, end }: &Range<Timestamp>) -> Option<String> {
+    fn about_unusable_records(&self) -> Option<String> {
         let Self { label, source, extent, .. } = self;
         let unusable = extent.left_out.unusable;
         (unusable > 0).then(|| format!(
-            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, and then confirm the time from {start} to {end} with --labels-complete"
+            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, which does not lower this number"
         ))
+    }
+
+    /// Warns of a label whose operator may have estimated its values. `largest` is the largest value of a count.
+    pub(super) fn about_estimates(&self, operator: Operator, limits: ExactLimits, largest: i128) -> Option<String> {
+        let Self { label, extent, .. } = self;
+        let distinct = limits.distinct;
+        match operator {
+            // The estimate of a count just above the limit may lie somewhat below it.
+            Operator::DistinctCount if largest * 5 > i128::from(distinct) * 4 => Some(format!(
+                "the label `{label}` reaches {largest}, and is an estimate above {distinct} distinct values; raise `exact_up_to` of its feature"
+            )),
+            Operator::Percentile(_) | Operator::Median | Operator::AnomalyCount(_) | Operator::AnomalyRate(_)
+                if extent.counted_events >= BUCKETS_MAX as u64 =>
+            {
+                Some(format!(
+                    "the label `{label}` is an estimate in any window with more than {BUCKETS_MAX} distinct numbers; for exact labels, use an aggregate such as `mean` or `max`"
+                ))
+            }
+            _ => None,
+        }
     }
 
     /// Warns of the `rows` with the flag `inexact_input`. `fields` are those that the label reads.
@@ -108,7 +136,7 @@ impl LabelWarnings<'_> {
         let cause =
             if fields.is_empty() { "an approximate lookup".to_owned() } else { format!("a null or unusable {fields}") };
         (rows > 0).then(|| format!(
-            "the label `{label}` may be wrong in {rows} rows with the flag `inexact_input`, whose windows have events of `{source}` with {cause}; correct these events, or exclude them with `!is_null(FIELD)` in the `where` of the label's feature"
+            "the label `{label}` may be wrong in {rows} rows with the flag `inexact_input`, whose windows have events of `{source}` with {cause}; correct these events, or exclude them in the `where` of the label's feature, for example with `!is_null(FIELD)`"
         ))
     }
 }

@@ -98,7 +98,7 @@ pub(super) fn plan(
         ladders,
         backfilled,
         table: None,
-        is_label: false,
+        is_label: view.is_label,
     }
 }
 
@@ -521,7 +521,10 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
             return;
         }
     }
-    check_entity_bytes(view, ladders, slack, errors);
+    // The entities of a label are never stored or sent.
+    if !view.is_label {
+        check_entity_bytes(view, ladders, slack, errors);
+    }
 }
 
 fn check_entity_bytes(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors: &mut ErrorCollector) {

@@ -59,6 +59,7 @@ pub(super) struct ResolvedView {
     pub(super) results: Vec<ResolvedResult>,
     pub(super) derived: Vec<DerivedFeature>,
     pub(super) request: Vec<RequestValue>,
+    pub(super) is_label: bool,
 }
 
 /// One result, ready to be planned.
@@ -154,6 +155,7 @@ pub(super) fn resolve(
         results,
         derived,
         request: request?,
+        is_label: view.is_label,
     })
 }
 

@@ -171,6 +171,7 @@ pub(super) fn read(
         are_results_known,
         derived,
         request,
+        is_label: false,
     })
 }
 

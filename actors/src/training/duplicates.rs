@@ -22,7 +22,10 @@ const ID_BYTES: usize = 128;
 /// Partition, view, key hash and id hash: the scope of an id is the same as in serving.
 type ScopedId = (PartitionId, u16, u64, u128);
 
-/// A row with the rule `Earliest`, or of a label. Sorting makes the rows with one id adjacent, the earliest first.
+/// The key hash, id hash and time of an event that a label counts, and the row's index in the bucket.
+type LabelRow = ((u64, u128, Timestamp), usize);
+
+/// A row with the rule `Earliest`. Sorting makes the rows with one id adjacent, the earliest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TimedRow {
     id: ScopedId,
@@ -48,7 +51,7 @@ impl DuplicateRows {
         let mut found = Self(vec![0; bitmap_words]);
         // One pass per share, and none if no row has an id.
         let has_label = queries.plan.views.iter().any(|view| view.is_label);
-        let id_bytes = if has_label { ID_BYTES + size_of::<TimedRow>() } else { ID_BYTES };
+        let id_bytes = if has_label { ID_BYTES + size_of::<LabelRow>() } else { ID_BYTES };
         let shares = (id_count * id_bytes).div_ceil(memory.max(1)) as u64;
 
         for share in 0..shares {
@@ -68,7 +71,7 @@ impl DuplicateRows {
         let plan = &queries.plan;
         let mut known = KnownIds::default();
         let mut timed = Vec::new();
-        let mut of_label = Vec::new();
+        let mut of_label: Vec<LabelRow> = Vec::new();
         let mut indexes = 0..;
         for chunk in chunks {
             for ((RowOrigin { partition, rule, .. }, row), index) in chunk?.iter().zip(&mut indexes) {
@@ -80,12 +83,9 @@ impl DuplicateRows {
 
                 let view = &plan.views[usize::from(row.head.view)];
                 let source = plan.source_of(view);
-                let timed_row = || TimedRow {
-                    id: (partition, row.head.view, row.head.hash.0, id.hash),
-                    time: row.head.ts,
-                    index,
-                    offset: row.head.place.offset(),
-                };
+                if view.is_label && matches!(rule, DuplicateRule::FirstToArrive | DuplicateRule::Earliest) {
+                    of_label.push(((row.head.hash.0, id.hash, row.head.ts), index));
+                }
                 match rule {
                     // The replay always drops such a row, and its id does not count.
                     DuplicateRule::Always => {}
@@ -95,12 +95,18 @@ impl DuplicateRows {
                         let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
                         if !is_new {
                             self.insert(index);
-                        } else if view.is_label && rule == DuplicateRule::FirstToArrive {
-                            of_label.push(timed_row());
                         }
                     }
                     // The row with the earliest event time counts, which is known only after sorting.
-                    DuplicateRule::Earliest => timed.push(timed_row()),
+                    DuplicateRule::Earliest => {
+                        let scoped_id = (partition, row.head.view, row.head.hash.0, id.hash);
+                        timed.push(TimedRow {
+                            id: scoped_id,
+                            time: row.head.ts,
+                            index,
+                            offset: row.head.place.offset(),
+                        });
+                    }
                 }
             }
         }
@@ -110,11 +116,11 @@ impl DuplicateRows {
             self.add_repeats(queries, rows);
         }
 
-        // Serving counts a late copy again if its id has expired before the replay. A label knows all earlier events.
+        // Serving counts a copy again if its id has expired, or if it is in another partition. A label does not.
         of_label.sort_unstable();
-        for [one, next] in of_label.array_windows() {
-            if (one.id, one.time) == (next.id, next.time) {
-                self.insert(next.index);
+        for [(event, _), (next_event, next_index)] in of_label.array_windows() {
+            if event == next_event {
+                self.insert(*next_index);
             }
         }
         Ok(())

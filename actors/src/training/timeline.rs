@@ -83,8 +83,21 @@ impl EventTimeline {
     /// The number of events in the buckets that reach into `period`, including both of its ends.
     #[must_use]
     pub fn events_during(&self, period: &Range<Timestamp>) -> u64 {
-        let runs = self.runs().filter(|(run, _)| period.start <= run.newest && run.oldest <= period.end);
-        runs.map(|(_, events)| events).sum()
+        let buckets = self.buckets_near(period).filter(|it| period.start <= it.last && it.first.0 <= period.end);
+        buckets.map(|bucket| bucket.events).sum()
+    }
+
+    /// The number of events in the buckets that lie wholly within `period`.
+    #[must_use]
+    pub fn events_within(&self, period: &Range<Timestamp>) -> u64 {
+        let buckets = self.buckets_near(period).filter(|it| period.start <= it.first.0 && it.last < period.end);
+        buckets.map(|bucket| bucket.events).sum()
+    }
+
+    fn buckets_near(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &TimeBucket> {
+        let last_key = period.end.0 >> self.shift;
+        let from_start = self.buckets.range(period.start.0 >> self.shift..);
+        from_start.take_while(move |(key, _)| **key <= last_key).map(|(_, bucket)| bucket)
     }
 
     #[must_use]

@@ -79,6 +79,10 @@ impl TrainingLabel {
             bail!("a label needs a plain rolling window, such as `window: 30d`, without `offset` or `exclude_current`");
         };
         ensure!(view.result_type(result.result).is_scalar(), "a label must be a single value, and this is a list");
+        ensure!(
+            !plan.source_of(view).has_row_key(),
+            "a label needs a source of events, but the rows of this one change, because it has a `row_key`; give the outcomes as events of another source"
+        );
 
         let plan = definitions.plan_for_label(QualifiedName { view: &view.name, feature: &feature.name })?;
         let confirmed = ConfirmedPeriods::default();
@@ -215,7 +219,14 @@ impl LabelJob<'_> {
         set.report.unknown_labels.push((name.clone(), unknown));
 
         warnings.extend(report.warnings);
-        let describe = LabelWarnings { label: name, source: &source.name, extent: &extent, known: &known, confirmed };
+        let describe = LabelWarnings {
+            label: name,
+            source: &source.name,
+            root_source: source.root_name(),
+            extent: &extent,
+            known: &known,
+            confirmed,
+        };
         let windows = starts.iter().map(|start| window(*start));
         if let Some(warning) = describe.about_silences(windows.clone()) {
             warnings.push(warning);

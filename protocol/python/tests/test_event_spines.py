@@ -224,6 +224,12 @@ def test_label_warns_of_an_outage_with_stray_events() -> None:
     assert label_of_days(hours, [2, 5, 8], labels_complete=complete_days(4, 6)) == [20, 1, 20]
 
 
+def test_label_warns_of_a_short_outage_in_a_steady_source() -> None:
+    hours = [number / 10 + 0.05 for number in range(-240, 4800) if not 2400 <= number < 2440]
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*0 instead of about 4[01] from 2024-01-10T23:57"):
+        assert label_of_days(hours, [2, 10]) == [20, 0]
+
+
 def test_label_warns_of_too_few_events_to_show_a_hole() -> None:
     hours = [24.0 * day + hour for day in range(100, 107) for hour in (-1, 1)]
     with pytest.warns(fg.DataWarning, match="fewer than 20 events"):
@@ -391,6 +397,26 @@ def test_label_is_null_in_a_hole_of_one_partition(tmp_path: Path) -> None:
     with pytest.warns(fg.DataWarning, match="null in 1 rows whose window reaches a long silence"):
         table = fg.evaluate(DEFINITIONS, {"chargebacks": file}, spine, features=["disputes"], labels=FRAUD)
     assert values(table, ["fraud"]) == [{"fraud": 6}, {"fraud": None}, {"fraud": 6}]
+
+
+def test_label_counts_a_copy_in_another_partition_once(tmp_path: Path) -> None:
+    def record(partition: int, number: int) -> str:
+        payload = {"id": number, "card": 0, "ts": (START + timedelta(minutes=10 * number)).isoformat()}
+        return json.dumps({"partition": partition, "offset": number + 1, "payload": payload}) + "\n"
+
+    file = tmp_path / "chargebacks.jsonl"
+    file.write_text("".join(record(partition, number) for number in range(-1, 18) for partition in (0, 1)))
+    definitions = DEFINITIONS.replace("fields: { card: card },", "fields: { card: card }, event_id: id,")
+    spine = pd.DataFrame({"card": [0], "as_of": START + timedelta(minutes=1)})
+    table = fg.evaluate(definitions, {"chargebacks": file}, spine, features=["disputes"], labels=FRAUD)
+    assert table["fraud"].tolist() == [12]
+
+
+def test_label_of_changing_rows_is_refused_with_its_cause() -> None:
+    of_events = "fields: { card: card }, event_timestamp: ts, allowed_lateness: 1m"
+    definitions = DEFINITIONS.replace(of_events, "fields: { card: card }, event_timestamp: ts, row_key: [card]")
+    with pytest.raises(fg.Error, match="a label needs a source of events"):
+        fg.evaluate(definitions, events(100), spine_from="payments", labels=FRAUD)
 
 
 def test_frame_becomes_a_labelled_training_set_in_one_call() -> None:

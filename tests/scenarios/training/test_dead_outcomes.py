@@ -90,7 +90,7 @@ def test_label_of_a_derived_source_warns_of_the_late_outcomes_of_its_parent(serv
     outcomes = Outcomes(servers, kafka)
     outcomes.topic.produce([outcomes.outcome(5, id="late")])
     label, warnings = outcomes.label("ranked:disputed")
-    assert label == 10 and "1 records of `enriched` were late" in warnings
+    assert label == 10 and "1 records of `chargebacks` were late" in warnings
 
     outcomes.replay("late")
     label, warnings = outcomes.label("ranked:disputed")

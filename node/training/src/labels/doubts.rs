@@ -33,6 +33,8 @@ const LOW_PERIODS_MAX: usize = 4000;
 const EXCESS_MEAN_GAPS: f64 = 6.0;
 /// A gap is in doubt only if this many events lie within its own length of it.
 const NEAR_EVENTS_MIN: u64 = 8;
+/// A shorter gap is a natural pause in any source.
+const SHORT_GAP_MIN: Span = Span::seconds(3600);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DoubtfulPeriod {
@@ -70,6 +72,7 @@ impl fmt::Display for DoubtfulPeriod {
 /// The periods with suspiciously few of the `counted` events. Their source has events during `source_times`.
 pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPeriod> {
     let mut doubts = long_gaps(counted, source_times);
+    doubts.extend(short_gaps(counted));
     for counts in PeriodCounts::of_all_lengths(counted) {
         doubts.extend(counts.dips());
         doubts.extend(counts.falls());
@@ -118,6 +121,43 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
         counted.events_during(&(gap.start - reach..gap.end + reach)) >= NEAR_EVENTS_MIN
     });
     gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
+}
+
+/// The gaps of less than a day at a time that is usually busy.
+fn short_gaps(counted: &EventTimeline) -> impl Iterator<Item = DoubtfulPeriod> {
+    let runs = counted.runs().map(|(run, _)| run);
+    let gaps = runs.clone().zip(runs.skip(1)).map(|(before, after)| before.newest..after.oldest);
+    gaps.filter(|gap| (SHORT_GAP_MIN..HOLE_MIN).contains(&(gap.end - gap.start))).filter_map(|gap| {
+        // At either end of the events, there is only one side to compare with.
+        let usual_events =
+            [-1, 1].into_iter().filter_map(|direction| usual_events_of(counted, &gap, direction)).min()?;
+
+        // The later weeks say little about the quiet start of a growing source.
+        let days = [gap.start - DAY..gap.start, gap.end..gap.end + DAY];
+        let busier_day = days.iter().map(|day| counted.events_within(day)).max()?;
+        let at_that_rate = busier_day as f64 * (gap.end - gap.start).0 as f64 / DAY.0 as f64;
+
+        let is_doubtful = usual_events >= USUAL_EVENTS_MIN && at_that_rate >= USUAL_EVENTS_FOR_EMPTY_MIN as f64;
+        let sign = LossSign::FewEvents { events: 0, usual_events };
+        is_doubtful.then_some(DoubtfulPeriod { period: gap, partition: None, sign })
+    })
+}
+
+/// The median of the same period in the next weeks in `direction`, or in the next days if the events end sooner.
+fn usual_events_of(counted: &EventTimeline, period: &Range<Timestamp>, direction: i64) -> Option<u64> {
+    let times = counted.times();
+    [WEEK, DAY].into_iter().find_map(|distance| {
+        let shifts = (1..=NEIGHBOURS).map(|count| Span(count * direction * distance.0));
+        let neighbours = shifts.map(|shift| period.start + shift..period.end + shift);
+        let known = neighbours.filter(|other| times.contains(other.start) && times.contains(other.end));
+        median(known.map(|other| counted.events_within(&other)))
+    })
+}
+
+fn median(counts: impl Iterator<Item = u64>) -> Option<u64> {
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_unstable();
+    counts.get(counts.len() / 2).copied()
 }
 
 struct PeriodCounts {
@@ -173,9 +213,7 @@ impl PeriodCounts {
 
     fn median_of_neighbours(&self, number: i64, direction: i64, distance: Span) -> Option<u64> {
         let step = direction * distance.0 / self.length.0;
-        let mut counts = Vec::from_iter((1..=NEIGHBOURS).filter_map(|count| self.count(number + count * step)));
-        counts.sort_unstable();
-        counts.get(counts.len() / 2).copied()
+        median((1..=NEIGHBOURS).filter_map(|count| self.count(number + count * step)))
     }
 
     /// The times from a sudden fall of the rate until it recovers. Walking backward finds those before a sudden rise.
@@ -294,6 +332,29 @@ mod tests {
         for lost in 20..40 {
             assert_eq!(doubtful_days(60, |day| if day == lost { 0 } else { usual(day) }), [lost]);
         }
+    }
+
+    /// The short gaps of 30 days with an event every three minutes, but none in the hours for which `is_quiet` holds.
+    fn short_gap_hours(is_quiet: impl Fn(i64) -> bool) -> Vec<i64> {
+        let mut times = EventTimeline::default();
+        for number in (0..30 * 24 * 20).filter(|number| !is_quiet(number / 20)) {
+            times.add(Timestamp(0) + Span::seconds(180 * number), 0);
+        }
+        short_gaps(&times).map(|doubt| doubt.period.end.0 / SHORT_GAP_MIN.0).collect()
+    }
+
+    #[test]
+    fn gap_of_hours_is_in_doubt_at_a_busy_time_also_at_either_end() {
+        assert_eq!(short_gap_hours(|hour| (300..305).contains(&hour)), [305]);
+        assert_eq!(short_gap_hours(|hour| (1..22).contains(&hour) || (707..719).contains(&hour)), [22, 719]);
+        assert_eq!(short_gap_hours(|hour| hour % 24 < 8 || (300..303).contains(&hour)), [303]);
+    }
+
+    #[test]
+    fn nights_short_weekend_days_and_a_growing_start_have_no_doubtful_gaps() {
+        assert!(short_gap_hours(|hour| hour % 24 < 8).is_empty());
+        assert!(short_gap_hours(|hour| hour % 24 < 8 || (hour / 24 % 7 == 5 && hour % 24 > 14)).is_empty());
+        assert_eq!(short_gaps(&timeline(42, |day| 2 + day * day)).count(), 0);
     }
 
     #[test]

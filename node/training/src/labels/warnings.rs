@@ -19,6 +19,8 @@ const LISTED_MAX: usize = 5;
 pub(super) struct LabelWarnings<'a> {
     pub(super) label: &'a str,
     pub(super) source: &'a str,
+    /// The parent of a derived source, or else the source itself.
+    pub(super) root_source: &'a str,
     pub(super) extent: &'a SourceExtent,
     pub(super) known: &'a KnownTimes,
     pub(super) confirmed: &'a ConfirmedPeriods,
@@ -73,7 +75,7 @@ impl LabelWarnings<'_> {
     }
 
     fn about_dips(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
-        let Self { label, source, extent, known, confirmed } = self;
+        let Self { label, source, extent, known, confirmed, .. } = self;
         // The edge of a silence has few events too, but those are not in doubt.
         let doubts = Vec::from_iter(extent.doubts.iter().filter(|doubt| !known.is_edge_of_silence(&doubt.period)));
         let remainders = Vec::from_iter(doubts.iter().map(|doubt| confirmed.remainders(&doubt.period)));
@@ -94,7 +96,7 @@ impl LabelWarnings<'_> {
     }
 
     fn about_late_records(&self) -> Option<String> {
-        let Self { label, source, extent, .. } = self;
+        let Self { label, root_source: source, extent, .. } = self;
         let late = extent.left_out.late;
         (late > 0).then(|| format!(
             "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`; this number includes the records that were erased, sent again, or replayed before `featuregrid upgrade`"
@@ -102,7 +104,7 @@ impl LabelWarnings<'_> {
     }
 
     fn about_unusable_records(&self) -> Option<String> {
-        let Self { label, source, extent, .. } = self;
+        let Self { label, root_source: source, extent, .. } = self;
         let unusable = extent.left_out.unusable;
         (unusable > 0).then(|| format!(
             "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, which does not lower this number"

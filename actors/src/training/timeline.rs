@@ -94,6 +94,14 @@ impl EventTimeline {
         buckets.map(|bucket| bucket.events).sum()
     }
 
+    /// The timeline without the buckets that end before `time`.
+    #[must_use]
+    pub fn since(&self, time: Timestamp) -> Self {
+        let mut later = self.clone();
+        later.buckets.retain(|_, bucket| bucket.last >= time);
+        later
+    }
+
     fn buckets_near(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &TimeBucket> {
         let last_key = period.end.0 >> self.shift;
         let from_start = self.buckets.range(period.start.0 >> self.shift..);

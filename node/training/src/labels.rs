@@ -211,9 +211,10 @@ impl LabelJob<'_> {
         }
 
         let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
-        let extent = SourceExtent::of(&plan, label.source, &report, history_end);
+        let stated_end = self.stated_end();
+        let extent = SourceExtent::of(&plan, label.source, &report, history_end, stated_end);
         let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
-        let known = KnownTimes::new(&extent, self.stated_end(), confirmed, &first_window).with_context(no_events)?;
+        let known = KnownTimes::new(&extent, stated_end, confirmed, &first_window).with_context(no_events)?;
         let is_known = |row: usize| known.of(&window(starts[row])) == WindowKnowledge::Known;
         let unknown = set.answers.add_label(name, answers, is_known);
         set.report.unknown_labels.push((name.clone(), unknown));
@@ -222,7 +223,7 @@ impl LabelJob<'_> {
         let describe = LabelWarnings {
             label: name,
             source: &source.name,
-            root_source: source.root_name(),
+            root_source: &label.plan.sources[label.plan.sources.root_source(label.source)],
             extent: &extent,
             known: &known,
             confirmed,

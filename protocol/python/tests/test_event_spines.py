@@ -226,7 +226,7 @@ def test_label_warns_of_an_outage_with_stray_events() -> None:
 
 def test_label_warns_of_a_short_outage_in_a_steady_source() -> None:
     hours = [number / 10 + 0.05 for number in range(-240, 4800) if not 2400 <= number < 2440]
-    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*0 instead of about 4[01] from 2024-01-10T23:57"):
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*0 instead of about 3[67] from 2024-01-10T23:57"):
         assert label_of_days(hours, [2, 10]) == [20, 0]
 
 

@@ -202,7 +202,8 @@ impl<'a> EventSink<'a> {
             self.findings.files.insert(warning, place);
         }
 
-        self.findings.left_out = left_out::unreplayed(&self.left_out, self.history.replayed());
+        let late_policy = |source: SourceId| self.history.plan().sources[source].late_policy;
+        self.findings.left_out = left_out::unreplayed(&self.left_out, self.history.replayed(), late_policy);
 
         let (rows, mut facts) = self.history.finish()?;
         for (source, newest) in self.missing {

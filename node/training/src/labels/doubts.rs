@@ -35,6 +35,10 @@ const EXCESS_MEAN_GAPS: f64 = 6.0;
 const NEAR_EVENTS_MIN: u64 = 8;
 /// A shorter gap is a natural pause in any source.
 const SHORT_GAP_MIN: Span = Span::seconds(3600);
+/// One in this many parts at each end of a short gap is left out when it is compared with other days.
+const GAP_MARGIN_DIVISOR: i64 = 20;
+/// How far daylight saving time can move the nights of a source.
+const CLOCK_CHANGES: [Span; 3] = [Span::seconds(-3600), Span(0), Span::seconds(3600)];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DoubtfulPeriod {
@@ -69,10 +73,11 @@ impl fmt::Display for DoubtfulPeriod {
     }
 }
 
-/// The periods with suspiciously few of the `counted` events. Their source has events during `source_times`.
-pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPeriod> {
+/// The periods with suspiciously few of the `counted` events. Their source has events during `source_times`, and
+/// counts as complete until `end`.
+pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange, end: Timestamp) -> Vec<DoubtfulPeriod> {
     let mut doubts = long_gaps(counted, source_times);
-    doubts.extend(short_gaps(counted));
+    doubts.extend(short_gaps(counted, TimeRange { newest: end.max(source_times.newest), ..source_times }));
     for counts in PeriodCounts::of_all_lengths(counted) {
         doubts.extend(counts.dips());
         doubts.extend(counts.falls());
@@ -80,7 +85,7 @@ pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange) -> Vec
     doubts
 }
 
-/// The falls in the rate of one partition, and the times before its first and after its last event if the topic has
+/// The falls and short gaps of one partition, and the times before its first and after its last event if the topic has
 /// events for much longer. `mean_gap` is what to expect between its events.
 pub(super) fn of_partition(
     number: u32,
@@ -93,16 +98,21 @@ pub(super) fn of_partition(
     let edges = [topic_times.oldest..own_times.oldest, own_times.newest..topic_times.newest];
     let long_edges = edges.into_iter().filter(move |edge| edge.start + pause < edge.end);
     let falls = PeriodCounts::of_all_lengths(times).flat_map(|counts| counts.falls());
-    let doubts = long_edges.map(DoubtfulPeriod::without_events).chain(falls);
+    let doubts = long_edges.map(DoubtfulPeriod::without_events).chain(falls).chain(short_gaps(times, topic_times));
     doubts.map(move |doubt| DoubtfulPeriod { partition: Some(number), ..doubt })
+}
+
+/// The times without events within `extent`, including those before the first event and after the last one.
+fn gaps_of(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = Range<Timestamp>> {
+    let runs = times.runs().map(|(run, _)| run);
+    let starts = [extent.oldest].into_iter().chain(runs.clone().map(|run| run.newest));
+    let ends = runs.map(|run| run.oldest).chain([extent.newest]);
+    starts.zip(ends).map(|(start, end)| start..end)
 }
 
 /// The gaps of at least a day that chance does not explain, and that stand out from the pauses of a usual week.
 fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPeriod> {
-    let runs = counted.runs().map(|(run, _)| run);
-    let starts = [source_times.oldest].into_iter().chain(runs.clone().map(|run| run.newest));
-    let ends = runs.map(|run| run.oldest).chain([source_times.newest]);
-    let mut gaps = Vec::from_iter(starts.zip(ends).map(|(start, end)| start..end));
+    let mut gaps = Vec::from_iter(gaps_of(counted, source_times));
     let length = |gap: &Range<Timestamp>| (gap.end - gap.start).0;
     gaps.sort_by_key(|gap| std::cmp::Reverse(length(gap)));
 
@@ -124,34 +134,45 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
 }
 
 /// The gaps of less than a day at a time that is usually busy.
-fn short_gaps(counted: &EventTimeline) -> impl Iterator<Item = DoubtfulPeriod> {
-    let runs = counted.runs().map(|(run, _)| run);
-    let gaps = runs.clone().zip(runs.skip(1)).map(|(before, after)| before.newest..after.oldest);
-    gaps.filter(|gap| (SHORT_GAP_MIN..HOLE_MIN).contains(&(gap.end - gap.start))).filter_map(|gap| {
-        // At either end of the events, there is only one side to compare with.
-        let usual_events =
-            [-1, 1].into_iter().filter_map(|direction| usual_events_of(counted, &gap, direction)).min()?;
-
+fn short_gaps(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = DoubtfulPeriod> {
+    let gaps = gaps_of(times, extent).filter(|gap| (SHORT_GAP_MIN..HOLE_MIN).contains(&(gap.end - gap.start)));
+    gaps.filter_map(|gap| {
         // The later weeks say little about the quiet start of a growing source.
         let days = [gap.start - DAY..gap.start, gap.end..gap.end + DAY];
-        let busier_day = days.iter().map(|day| counted.events_within(day)).max()?;
+        let busier_day = days.iter().map(|day| times.events_within(day)).max()?;
         let at_that_rate = busier_day as f64 * (gap.end - gap.start).0 as f64 / DAY.0 as f64;
+        if at_that_rate < USUAL_EVENTS_FOR_EMPTY_MIN as f64 {
+            return None;
+        }
 
-        let is_doubtful = usual_events >= USUAL_EVENTS_MIN && at_that_rate >= USUAL_EVENTS_FOR_EMPTY_MIN as f64;
+        let usual_events = usual_events_of(times, &gap);
         let sign = LossSign::FewEvents { events: 0, usual_events };
-        is_doubtful.then_some(DoubtfulPeriod { period: gap, partition: None, sign })
+        (usual_events >= USUAL_EVENTS_MIN).then_some(DoubtfulPeriod { period: gap, partition: None, sign })
     })
 }
 
-/// The median of the same period in the next weeks in `direction`, or in the next days if the events end sooner.
-fn usual_events_of(counted: &EventTimeline, period: &Range<Timestamp>, direction: i64) -> Option<u64> {
-    let times = counted.times();
-    [WEEK, DAY].into_iter().find_map(|distance| {
-        let shifts = (1..=NEIGHBOURS).map(|count| Span(count * direction * distance.0));
-        let neighbours = shifts.map(|shift| period.start + shift..period.end + shift);
-        let known = neighbours.filter(|other| times.contains(other.start) && times.contains(other.end));
-        median(known.map(|other| counted.events_within(&other)))
-    })
+/// A low estimate of the events that are usual during `gap`, from the same hours of the neighbouring weeks or days.
+fn usual_events_of(times: &EventTimeline, gap: &Range<Timestamp>) -> u64 {
+    // The batches on both sides of a gap recur at about the same times, and must not count as events within it.
+    let margin = Span((gap.end - gap.start).0 / GAP_MARGIN_DIVISOR);
+    let shifted = |shift: Span| gap.start + shift + margin..gap.end + shift - margin;
+    let events_after = |shift: Span| {
+        let counts = CLOCK_CHANGES.map(|change| times.events_within(&shifted(Span(shift.0 + change.0))));
+        counts.into_iter().min().unwrap_or(0)
+    };
+
+    let extent = times.times();
+    let is_known = |shift: &Span| extent.contains(shifted(*shift).start) && extent.contains(shifted(*shift).end);
+    let median_towards = |direction: i64| {
+        [WEEK, DAY].into_iter().find_map(|distance| {
+            let shifts = (1..=NEIGHBOURS).map(|count| Span(count * direction * distance.0));
+            median(shifts.filter(is_known).map(events_after))
+        })
+    };
+
+    // At either end of the events, there is only one side to compare with. Two days of them may have only a part of one.
+    let of_sides = [-1, 1].into_iter().filter_map(median_towards).min();
+    of_sides.unwrap_or_else(|| events_after(Span(-DAY.0)).max(events_after(DAY)))
 }
 
 fn median(counts: impl Iterator<Item = u64>) -> Option<u64> {
@@ -282,7 +303,7 @@ mod tests {
 
     /// The days that lie wholly in doubt.
     fn doubtful_days(days: i64, events_on: impl Fn(i64) -> i64) -> Vec<i64> {
-        let doubts = of_events(&timeline(days, events_on), TimeRange { oldest: day(0), newest: day(days) });
+        let doubts = of_events(&timeline(days, events_on), TimeRange { oldest: day(0), newest: day(days) }, day(days));
         let covers = |doubt: &DoubtfulPeriod, at: i64| doubt.period.start <= day(at) && day(at + 1) <= doubt.period.end;
         (0..days).filter(|number| doubts.iter().any(|doubt| covers(doubt, *number))).collect()
     }
@@ -340,7 +361,7 @@ mod tests {
         for number in (0..30 * 24 * 20).filter(|number| !is_quiet(number / 20)) {
             times.add(Timestamp(0) + Span::seconds(180 * number), 0);
         }
-        short_gaps(&times).map(|doubt| doubt.period.end.0 / SHORT_GAP_MIN.0).collect()
+        short_gaps(&times, times.times()).map(|doubt| doubt.period.end.0 / SHORT_GAP_MIN.0).collect()
     }
 
     #[test]
@@ -354,7 +375,41 @@ mod tests {
     fn nights_short_weekend_days_and_a_growing_start_have_no_doubtful_gaps() {
         assert!(short_gap_hours(|hour| hour % 24 < 8).is_empty());
         assert!(short_gap_hours(|hour| hour % 24 < 8 || (hour / 24 % 7 == 5 && hour % 24 > 14)).is_empty());
-        assert_eq!(short_gaps(&timeline(42, |day| 2 + day * day)).count(), 0);
+        let growing = timeline(42, |day| 2 + day * day);
+        assert_eq!(short_gaps(&growing, growing.times()).count(), 0);
+    }
+
+    #[test]
+    fn batches_and_a_change_of_the_clock_have_no_doubtful_gaps() {
+        let mut batches = EventTimeline::default();
+        (0..30_000).for_each(|number| batches.add(Timestamp(0) + Span::seconds(7200 * (number / 100)), 0));
+        assert_eq!(short_gaps(&batches, batches.times()).count(), 0);
+
+        let mut office = EventTimeline::default();
+        for (number, minute) in (0..60).flat_map(|number| (0..480).map(move |minute| (number, minute))) {
+            let opening = if number < 30 { 13 } else { 14 };
+            office.add(day(number) + Span::seconds(opening * 3600 + minute * 60), 0);
+        }
+        assert_eq!(short_gaps(&office, office.times()).count(), 0);
+    }
+
+    #[test]
+    fn gap_of_hours_is_in_doubt_among_two_days_of_events() {
+        assert_eq!(short_gap_hours(|hour| (20..30).contains(&hour) || hour >= 48), [30]);
+        assert!(short_gap_hours(|hour| !(8..22).contains(&(hour % 24)) || hour >= 48).is_empty());
+    }
+
+    #[test]
+    fn short_silence_at_the_end_of_a_history_or_in_a_partition_is_in_doubt() {
+        let steady = timeline(20, |_| 480);
+        let hours_later = day(20) + Span::seconds(3 * 3600);
+        let silence = steady.times().newest..hours_later;
+        let of_history = of_events(&steady, steady.times(), hours_later);
+        assert_eq!(Vec::from_iter(of_history.into_iter().map(|doubt| doubt.period)), std::slice::from_ref(&silence));
+
+        let topic_times = TimeRange { newest: hours_later, ..steady.times() };
+        let of_one = of_partition(1, &steady, Span::seconds(180), topic_times);
+        assert_eq!(Vec::from_iter(of_one.map(|doubt| doubt.period)), [silence]);
     }
 
     #[test]

@@ -49,7 +49,13 @@ pub(super) struct ImportExtent {
 
 impl SourceExtent {
     /// `report` is that of the label's pass.
-    pub(super) fn of(plan: &Plan, source: SourceId, report: &TrainingReport, history_end: Option<Timestamp>) -> Self {
+    pub(super) fn of(
+        plan: &Plan,
+        source: SourceId,
+        report: &TrainingReport,
+        history_end: Option<Timestamp>,
+        stated_end: Option<StatedEnd>,
+    ) -> Self {
         let root = plan.sources.root_source(source);
         let own = report.partitions.iter().filter(|(partition, _)| [root, source].contains(&partition.source()));
         let of_topic = own.clone().filter(|(partition, _)| !partition.is_import()).map(|(_, span)| span);
@@ -76,15 +82,19 @@ impl SourceExtent {
         let imported_until = plan.sources[root].past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
         for (partition, times) in timelines {
             let found = holes_of(times);
-            if !partition.is_import() && times.events() > 0 {
+            // In the time of an import, a partition has at most a few replayed records.
+            let after_import = times.since(imported_until);
+            if !partition.is_import() && after_import.events() > 0 {
                 let mean_gap = found.as_ref().and_then(|found| found.mean_gap);
-                topic_partitions.push(PartitionTimes { number: partition.number(), times, mean_gap });
+                topic_partitions.push(PartitionTimes { number: partition.number(), times: after_import, mean_gap });
             }
             let replaced_until = if partition.is_import() { Timestamp::MIN } else { imported_until };
             partition_holes.extend(found.into_iter().flat_map(|found| unfilled(found, replaced_until)));
         }
 
-        let mut doubts = doubts::of_events(&report.counted_times, all_times.times());
+        // A stated end explains a short silence after the newest event.
+        let end = history_end.filter(|_| stated_end.is_none()).unwrap_or(Timestamp::MIN);
+        let mut doubts = doubts::of_events(&report.counted_times, all_times.times(), end);
         doubts.extend(quiet_partitions(&topic_partitions));
 
         let of_history = [root, source].into_iter().filter_map(|id| report.left_out.get(&id).copied()).max();
@@ -126,21 +136,21 @@ impl SourceExtent {
     }
 }
 
-struct PartitionTimes<'a> {
+struct PartitionTimes {
     number: u32,
-    times: &'a EventTimeline,
+    times: EventTimeline,
     /// `None` if the partition has too few events.
     mean_gap: Option<Span>,
 }
 
 /// The times in which one of the used partitions of a topic has too few events.
-fn quiet_partitions(used: &[PartitionTimes<'_>]) -> Vec<DoubtfulPeriod> {
+fn quiet_partitions(used: &[PartitionTimes]) -> Vec<DoubtfulPeriod> {
     if used.len() < 2 {
         return Vec::new();
     }
     let mut all_times = EventTimeline::default();
     for partition in used {
-        all_times.merge(partition.times);
+        all_times.merge(&partition.times);
     }
 
     let of_topic = all_times.holes();

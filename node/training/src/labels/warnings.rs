@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use featuregrid_protocol::limits::BUCKETS_MAX;
-use featuregrid_protocol::plan::{ExactLimits, Operator};
+use featuregrid_protocol::plan::{ExactLimits, LatePolicy, Operator, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::time::holes::HOLE_MIN;
 
@@ -20,7 +20,7 @@ pub(super) struct LabelWarnings<'a> {
     pub(super) label: &'a str,
     pub(super) source: &'a str,
     /// The parent of a derived source, or else the source itself.
-    pub(super) root_source: &'a str,
+    pub(super) root_source: &'a SourcePlan,
     pub(super) extent: &'a SourceExtent,
     pub(super) known: &'a KnownTimes,
     pub(super) confirmed: &'a ConfirmedPeriods,
@@ -96,18 +96,24 @@ impl LabelWarnings<'_> {
     }
 
     fn about_late_records(&self) -> Option<String> {
-        let Self { label, root_source: source, extent, .. } = self;
+        let Self { label, root_source: SourcePlan { name: source, late_policy, .. }, extent, .. } = self;
         let late = extent.left_out.late;
+        let replay = match late_policy {
+            LatePolicy::Drop => "`late_policy: drop` has not stored them, so import that time again",
+            LatePolicy::DeadLetter | LatePolicy::SideOutput => {
+                "admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set"
+            }
+        };
         (late > 0).then(|| format!(
-            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set, or give the complete events as files with `--order time`; this number includes the records that were erased, sent again, or replayed before `featuregrid upgrade`"
+            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; {replay}, or give the complete events as files with `--order time`; this number includes the records that were erased, sent again, or replayed before `featuregrid upgrade`"
         ))
     }
 
     fn about_unusable_records(&self) -> Option<String> {
-        let Self { label, root_source: source, extent, .. } = self;
+        let Self { label, root_source: SourcePlan { name: source, .. }, extent, .. } = self;
         let unusable = extent.left_out.unusable;
         (unusable > 0).then(|| format!(
-            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; send corrected events, which does not lower this number"
+            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; admit those of an imported time with `featuregrid dlq replay --reason before_import`, and send corrected events for the others, which does not lower this number"
         ))
     }
 

@@ -212,9 +212,10 @@ impl LabelJob<'_> {
 
         let TrainingSet { answers, report, .. } = self.evaluate(label, &plan, set, &starts, label.window)?;
         let stated_end = self.stated_end();
-        let extent = SourceExtent::of(&plan, label.source, &report, history_end, stated_end);
+        let mut extent = SourceExtent::of(&plan, label.source, &report, history_end, stated_end);
         let no_events = || format!("there are no events of `{}`; add them with --events", source.name);
         let known = KnownTimes::new(&extent, stated_end, confirmed, &first_window).with_context(no_events)?;
+        extent.doubts.extend(doubts::beside_silences(&report.counted_times, &known.silences));
         let is_known = |row: usize| known.of(&window(starts[row])) == WindowKnowledge::Known;
         let unknown = set.answers.add_label(name, answers, is_known);
         set.report.unknown_labels.push((name.clone(), unknown));

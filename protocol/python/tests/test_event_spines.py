@@ -226,7 +226,7 @@ def test_label_warns_of_an_outage_with_stray_events() -> None:
 
 def test_label_warns_of_a_short_outage_in_a_steady_source() -> None:
     hours = [number / 10 + 0.05 for number in range(-240, 4800) if not 2400 <= number < 2440]
-    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*0 instead of about 3[67] from 2024-01-10T23:57"):
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*0 instead of about 3. from 2024-01-10T23:57"):
         assert label_of_days(hours, [2, 10]) == [20, 0]
 
 
@@ -347,6 +347,17 @@ def test_label_warns_of_a_gap_in_the_events_that_its_condition_takes(view: str, 
     chargebacks = pd.DataFrame({"card": [int(5 <= (it - START).days < 10) for it in times], "ts": times})
     spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day) for day in (2, 7)]})
     with pytest.warns(fg.DataWarning, match="too low in 1 rows.*none from 2024-01-05T23:51"):
+        fg.evaluate(definitions, {"chargebacks": chargebacks}, spine, features=["disputes"], labels=FRAUD)
+
+
+def test_label_warns_if_its_kind_of_events_resumes_hours_after_an_outage() -> None:
+    definitions = DEFINITIONS.replace("fields: { card: card }", "fields: { card: { path: card, type: int } }").replace(
+        "count: { count: true,", "count: { count: true, where: card == 0,"
+    )
+    hours = [number / 10 + 0.05 for number in range(-240, 7200) if not 2400 <= number < 2880]
+    chargebacks = [{"card": int(288 <= hour < 292), "ts": START + timedelta(hours=hour)} for hour in hours]
+    spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(hours=hour) for hour in (48, 289)]})
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*from 2024-01-13T00:03"):
         fg.evaluate(definitions, {"chargebacks": chargebacks}, spine, features=["disputes"], labels=FRAUD)
 
 

@@ -21,15 +21,7 @@ impl ConfirmedPeriods {
 
     /// The parts of `period` that are not confirmed.
     pub(super) fn remainders(&self, period: &Range<Timestamp>) -> Vec<Range<Timestamp>> {
-        let mut remainders = Vec::new();
-        let mut start = period.start;
-        for confirmed in &self.periods {
-            remainders.push(start..confirmed.start.min(period.end));
-            start = start.max(confirmed.end);
-        }
-        remainders.push(start..period.end);
-        remainders.retain(|remainder| !remainder.is_empty());
-        remainders
+        subtract(period, &self.periods)
     }
 
     pub(super) fn covers(&self, period: &Range<Timestamp>) -> bool {
@@ -41,6 +33,19 @@ impl ConfirmedPeriods {
         }
         reached >= period.end
     }
+}
+
+/// The parts of `period` outside all `others`, which are in order of their starts.
+pub(super) fn subtract(period: &Range<Timestamp>, others: &[Range<Timestamp>]) -> Vec<Range<Timestamp>> {
+    let mut remainders = Vec::new();
+    let mut start = period.start;
+    for other in others {
+        remainders.push(start..other.start.min(period.end));
+        start = start.max(other.end);
+    }
+    remainders.push(start..period.end);
+    remainders.retain(|remainder| !remainder.is_empty());
+    remainders
 }
 
 /// Parses `NAME=FROM..UNTIL`. `zone` applies to a time without an offset.

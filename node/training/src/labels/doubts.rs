@@ -9,6 +9,9 @@ use featuregrid_actors::training::EventTimeline;
 use featuregrid_protocol::time::holes::{HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
+use super::confirmed::subtract;
+use super::known_times::overlap;
+
 const DAY: Span = Span::seconds(86_400);
 pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
 /// The lengths of the periods that are compared. A sparse source has enough events only in long ones.
@@ -77,7 +80,10 @@ impl fmt::Display for DoubtfulPeriod {
 /// counts as complete until `end`.
 pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange, end: Timestamp) -> Vec<DoubtfulPeriod> {
     let mut doubts = long_gaps(counted, source_times);
-    doubts.extend(short_gaps(counted, TimeRange { newest: end.max(source_times.newest), ..source_times }));
+    doubts.extend(short_gaps(counted, source_times));
+    if end > source_times.newest {
+        doubts.extend(of_short_gap(counted, counted.times().newest..end));
+    }
     for counts in PeriodCounts::of_all_lengths(counted) {
         doubts.extend(counts.dips());
         doubts.extend(counts.falls());
@@ -133,22 +139,36 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
     gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
 }
 
-/// The gaps of less than a day at a time that is usually busy.
-fn short_gaps(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = DoubtfulPeriod> {
-    let gaps = gaps_of(times, extent).filter(|gap| (SHORT_GAP_MIN..HOLE_MIN).contains(&(gap.end - gap.start)));
-    gaps.filter_map(|gap| {
-        // The later weeks say little about the quiet start of a growing source.
-        let days = [gap.start - DAY..gap.start, gap.end..gap.end + DAY];
-        let busier_day = days.iter().map(|day| times.events_within(day)).max()?;
-        let at_that_rate = busier_day as f64 * (gap.end - gap.start).0 as f64 / DAY.0 as f64;
-        if at_that_rate < USUAL_EVENTS_FOR_EMPTY_MIN as f64 {
-            return None;
-        }
+/// The short gaps next to `silences`, as when one kind of event resumes hours after an outage. The silences are in
+/// order of their starts.
+pub(super) fn beside_silences(counted: &EventTimeline, silences: &[Range<Timestamp>]) -> Vec<DoubtfulPeriod> {
+    let gaps = gaps_of(counted, TimeRange::ALL);
+    let with_silence = gaps.filter(|gap| silences.iter().any(|silence| overlap(silence, gap)));
+    with_silence.flat_map(|gap| subtract(&gap, silences)).filter_map(|part| of_short_gap(counted, part)).collect()
+}
 
-        let usual_events = usual_events_of(times, &gap);
-        let sign = LossSign::FewEvents { events: 0, usual_events };
-        (usual_events >= USUAL_EVENTS_MIN).then_some(DoubtfulPeriod { period: gap, partition: None, sign })
-    })
+fn short_gaps(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = DoubtfulPeriod> {
+    gaps_of(times, extent).filter_map(|gap| of_short_gap(times, gap))
+}
+
+/// Doubts a gap of less than a day at a time that is usually busy.
+fn of_short_gap(times: &EventTimeline, gap: Range<Timestamp>) -> Option<DoubtfulPeriod> {
+    let length = gap.end - gap.start;
+    if !(SHORT_GAP_MIN..HOLE_MIN).contains(&length) {
+        return None;
+    }
+
+    // The later weeks say little about the quiet start of a growing source.
+    let days = [gap.start - DAY..gap.start, gap.end..gap.end + DAY];
+    let busier_day = days.iter().map(|day| times.events_within(day)).max()?;
+    let at_that_rate = busier_day as f64 * length.0 as f64 / DAY.0 as f64;
+    if at_that_rate < USUAL_EVENTS_FOR_EMPTY_MIN as f64 {
+        return None;
+    }
+
+    let usual_events = usual_events_of(times, &gap);
+    let sign = LossSign::FewEvents { events: 0, usual_events };
+    (usual_events >= USUAL_EVENTS_MIN).then_some(DoubtfulPeriod { period: gap, partition: None, sign })
 }
 
 /// A low estimate of the events that are usual during `gap`, from the same hours of the neighbouring weeks or days.
@@ -170,7 +190,7 @@ fn usual_events_of(times: &EventTimeline, gap: &Range<Timestamp>) -> u64 {
         })
     };
 
-    // At either end of the events, there is only one side to compare with. Two days of them may have only a part of one.
+    // At either end of the events, there is only one side to compare with. In two days, that side is incomplete.
     let of_sides = [-1, 1].into_iter().filter_map(median_towards).min();
     of_sides.unwrap_or_else(|| events_after(Span(-DAY.0)).max(events_after(DAY)))
 }

@@ -203,8 +203,8 @@ pub(super) struct KnownTimes {
     /// The unconfirmed times before the first event, if that comes late.
     before_events: Vec<Range<Timestamp>>,
     until: Timestamp,
-    /// Long periods without events, in which the cluster may just not have received them.
-    silences: Vec<Range<Timestamp>>,
+    /// Long periods without events, in which the cluster may just not have received them. In order of their starts.
+    pub(super) silences: Vec<Range<Timestamp>>,
     /// The parts of `silences` that the user has not confirmed.
     unconfirmed_silences: Vec<Range<Timestamp>>,
 }
@@ -244,7 +244,8 @@ impl KnownTimes {
             (from > first_window.end.max(first_window.start + HOLE_MIN)).then_some(Timestamp::MIN..from),
         ];
         let holes = extent.holes.iter().flat_map(|found| &found.holes).chain(&extent.partition_holes).cloned();
-        let silences = Vec::from_iter(holes.chain(at_edges.into_iter().flatten()));
+        let mut silences = Vec::from_iter(holes.chain(at_edges.into_iter().flatten()));
+        silences.sort_by_key(|silence| silence.start);
 
         // A silence lasts from event to event, and so reaches a little beyond the days that the user has confirmed.
         let pause = longest_pause(extent.mean_gap().unwrap_or_default()).min(HOLE_MIN);

@@ -140,6 +140,9 @@ class BasketHistory:
         for at, row in enumerate(keys):
             as_of = end + self.random.choice([self.random.uniform(-HOUR, 0), self.random.uniform(-300, 300)])
             known_at = self.random.choice([self.random.uniform(*applied), applied[1], applied[1], None])
+            if at % 100 == 98:
+                # This row is out of range at any speed. The recorded arrivals of its own hour may be after `applied`.
+                as_of, known_at = end - 2 * HOUR, applied[0]
             yield row | {
                 "merchant_id": None if at % 100 == 99 else row["merchant_id"],
                 "as_of": datetime.fromtimestamp(as_of, UTC),

@@ -53,7 +53,8 @@ pub(super) fn parse<'a>(argument: &'a str, zone: Option<&str>) -> anyhow::Result
     let parts = argument.split_once('=').and_then(|(name, period)| Some((name, period.split_once("..")?)));
     let (name, (from, until)) =
         parts.context("write NAME=FROM..UNTIL, for example fraud=2026-12-24T00:00:00Z..2026-12-28T00:00:00Z")?;
-    let (from, until) = (parse_time(from.trim(), zone)?, parse_time(until.trim(), zone)?);
+    let from = parse_time(from.trim(), zone)?;
+    let until = parse_time(until.trim(), zone)?;
     ensure!(from < until, "{from} is not before {until}; give the start of the period first");
     Ok((name, from..until))
 }

@@ -51,4 +51,4 @@ pub use queries::{
 pub use replay::{ReplayCounts, ReplayShard, TrainingPart, TrainingReplay};
 pub use result_batch::{QueryResult, ResultBatch};
 pub use rows::{EventChunk, KeyBuckets, RowBuckets, SpillFile};
-pub use timeline::EventTimeline;
+pub use timeline::LabelTimeline;

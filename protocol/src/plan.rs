@@ -445,6 +445,15 @@ pub struct ViewPlan {
 }
 
 impl ViewPlan {
+    /// A bit for each measure that has a value, and is not just counted.
+    #[must_use]
+    pub fn value_measures(&self) -> u64 {
+        let with_value = self.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
+        with_value.map(|(index, _)| 1 << index).sum()
+    }
+}
+
+impl ViewPlan {
     /// The result names in reply order: features, then derived features; or the fields of a table.
     pub fn results(&self) -> impl Iterator<Item = &str> {
         ReadableView::Stored(self).results()

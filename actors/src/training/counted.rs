@@ -14,8 +14,7 @@ pub struct CountedMeasure {
 impl CountedMeasure {
     #[must_use]
     pub fn new(plan: &Plan, view: usize, measure: usize) -> Self {
-        let with_value = plan.views[view].measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
-        Self { view, measure, value_measures: with_value.map(|(index, _)| 1 << index).sum() }
+        Self { view, measure, value_measures: plan.views[view].value_measures() }
     }
 
     /// Whether the row has a valid value other than 0 and false, or is just counted. So `any: CONDITION` selects the

@@ -13,7 +13,7 @@ use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::timeline::EventTimeline;
+use super::timeline::{EventTimeline, LabelTimeline};
 use crate::decode::{InputReport, RoundingTally};
 
 /// A summary of a view's rows, which helps to explain why queried entities were not found.
@@ -70,9 +70,9 @@ pub struct HistoryFacts {
     /// The event times of the partitions that have event ids and are treated as sorted by time.
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
     /// The times of all events of each partition, if [`super::TrainingHistory::note_all_times`] was called.
-    pub event_times: BTreeMap<PartitionId, EventTimeline>,
+    pub event_times: BTreeMap<PartitionId, LabelTimeline>,
     /// Likewise, the times of the rows that the label counts.
-    pub counted_times: EventTimeline,
+    pub counted_times: LabelTimeline,
 }
 
 impl HistoryFacts {

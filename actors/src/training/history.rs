@@ -49,7 +49,7 @@ use super::facts::{HistoryFacts, PartitionSpan, ViewEvents};
 use super::filter::KeyFilter;
 use super::queries::{QueryScope, TrainingMode};
 use super::rows::{DuplicateRule, RowBuckets, RowOrigin};
-use super::timeline::EventTimeline;
+use super::timeline::{EventTimeline, LabelTimeline};
 use crate::decode::{DraftTimes, FileRowValues, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
 use crate::tables::CurrentRows;
 
@@ -154,7 +154,7 @@ struct HistoryPartition {
     /// The event times, which are needed to detect duplicates with `EventOrder::Time`.
     timeline: EventTimeline,
     /// The same for any order, if they are wanted.
-    all_times: Option<EventTimeline>,
+    all_times: Option<LabelTimeline>,
     /// The records that have raised the maximum event time since the last call of `take_advances`.
     advances: Vec<ClockAdvance>,
     /// The records in the decoder's open chunk of rows, in order.
@@ -244,11 +244,12 @@ impl HistoryPartition {
     #[inline]
     fn note_times(&mut self, offset: Offset, times: DraftTimes, order: EventOrder) {
         let finds_duplicates = order == EventOrder::Time && self.decoder.source_plan().event_id.is_some();
-        for timeline in finds_duplicates.then_some(&mut self.timeline).into_iter().chain(&mut self.all_times) {
-            timeline.add(times.oldest, offset);
-            if times.newest > times.oldest {
-                timeline.add(times.newest, offset);
-            }
+        let ends = || [times.oldest].into_iter().chain((times.newest > times.oldest).then_some(times.newest));
+        if finds_duplicates {
+            ends().for_each(|time| self.timeline.add(time, offset));
+        }
+        if let Some(all_times) = &mut self.all_times {
+            ends().for_each(|time| all_times.add(time, offset));
         }
     }
 
@@ -269,7 +270,7 @@ struct RowRetention {
     views: Vec<ViewEvents>,
     rows: RowBuckets,
     /// The times of the rows that a label counts, including those that the filter drops.
-    label: Option<(CountedMeasure, EventTimeline)>,
+    label: Option<(CountedMeasure, LabelTimeline)>,
 }
 
 impl RowRetention {
@@ -384,7 +385,7 @@ impl TrainingHistory {
     /// Collects [`HistoryFacts::event_times`] and [`HistoryFacts::counted_times`], for a label. Must be called before
     /// any record is added.
     pub fn note_all_times(&mut self, counted: CountedMeasure) {
-        self.retention.label = Some((counted, EventTimeline::default()));
+        self.retention.label = Some((counted, LabelTimeline::default()));
     }
 
     /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
@@ -450,7 +451,7 @@ impl TrainingHistory {
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
             backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
             timeline: EventTimeline::default(),
-            all_times: self.retention.label.is_some().then(EventTimeline::default),
+            all_times: self.retention.label.is_some().then(LabelTimeline::default),
             advances: Vec::new(),
             open: Vec::new(),
             next_arrival: None,

@@ -1,4 +1,4 @@
-//! A bounded summary of the event times of a partition, independent of the order of its events.
+//! A summary of the event times of a partition, independent of the order of its events.
 //!
 //! Duplicate detection forgets an event id when the partition's maximum event time has advanced far enough, through
 //! events of any key. For each event, the timeline tells what that maximum would have been if the partition's events
@@ -12,13 +12,21 @@ use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, HoleFinder};
 use featuregrid_protocol::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Limits a timeline to about 130 KiB, because every task of a distributed training set receives it. With more distinct
-/// times than this, a gap between events that lies within one bucket is overlooked.
+/// A timeline with more buckets than this doubles their width, if it may. That limits it to about 130 KiB.
 const BUCKETS_MAX: usize = 4096;
 
-/// Event times in buckets of equal width. The result does not depend on the order or the grouping of additions.
+/// A timeline of bounded size, because every task of a distributed training set receives it. A gap between events that
+/// lies within one bucket is overlooked.
+pub(super) type EventTimeline = Timeline<63>;
+
+/// A timeline that shows every gap of an hour, because its buckets are at most 36 minutes wide. It takes about 1 MiB for
+/// each year of a busy partition.
+pub type LabelTimeline = Timeline<31>;
+
+/// Event times in buckets of equal width, which is at most `2^SHIFT_MAX` microseconds. The result does not depend on the
+/// order or the grouping of additions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EventTimeline {
+pub struct Timeline<const SHIFT_MAX: u32> {
     /// The key of a bucket is the time shifted right by this many bits.
     shift: u32,
     buckets: BTreeMap<i64, TimeBucket>,
@@ -33,7 +41,23 @@ struct TimeBucket {
     events: u64,
 }
 
-impl EventTimeline {
+impl TimeBucket {
+    /// How many of the events lie in `period`, if they are evenly spaced.
+    fn share_of(&self, period: &Range<Timestamp>) -> f64 {
+        let (first, last) = (self.first.0, self.last);
+        if period.contains(&first) && period.contains(&last) {
+            return self.events as f64;
+        }
+        let (start, end) = (first.max(period.start), last.min(period.end));
+        if start >= end {
+            return 0.0;
+        }
+        let gaps = self.events - 1;
+        gaps as f64 * (end - start).0 as f64 / (last - first).0 as f64
+    }
+}
+
+impl<const SHIFT_MAX: u32> Timeline<SHIFT_MAX> {
     pub fn add(&mut self, time: Timestamp, offset: Offset) {
         self.insert(TimeBucket { first: (time, offset), last: time, events: 1 });
         self.enforce_bucket_limit();
@@ -87,11 +111,10 @@ impl EventTimeline {
         buckets.map(|bucket| bucket.events).sum()
     }
 
-    /// The number of events in the buckets that lie wholly within `period`.
+    /// The number of events within `period`. It is an estimate for the buckets at either end.
     #[must_use]
     pub fn events_within(&self, period: &Range<Timestamp>) -> u64 {
-        let buckets = self.buckets_near(period).filter(|it| period.start <= it.first.0 && it.last < period.end);
-        buckets.map(|bucket| bucket.events).sum()
+        self.buckets_near(period).map(|bucket| bucket.share_of(period)).sum::<f64>() as u64
     }
 
     /// The timeline without the buckets that end before `time`.
@@ -125,7 +148,7 @@ impl EventTimeline {
     }
 
     fn enforce_bucket_limit(&mut self) {
-        while self.buckets.len() > BUCKETS_MAX {
+        while self.buckets.len() > BUCKETS_MAX && self.shift < SHIFT_MAX {
             self.double_width();
         }
     }
@@ -165,5 +188,18 @@ mod tests {
         assert_eq!(merged, whole);
         assert!(whole.buckets.len() <= BUCKETS_MAX);
         assert_eq!(whole.max_before(Timestamp(50_000), 50_000), Timestamp(19_999));
+    }
+
+    #[test]
+    fn years_of_a_label_show_a_gap_of_an_hour_and_the_events_of_any_hour() {
+        let minute = |number: i64| Timestamp(number * 60_000_000);
+        let mut times = LabelTimeline::default();
+        (0..600_000).filter(|number| !(300_000..300_060).contains(number)).for_each(|it| times.add(minute(it), 0));
+
+        let runs = Vec::from_iter(times.runs().map(|(run, _)| run));
+        assert!(runs.array_windows().any(|[a, b]| a.newest == minute(299_999) && b.oldest == minute(300_060)));
+        for start in 1000..1100 {
+            assert!((58..=60).contains(&times.events_within(&(minute(start)..minute(start + 60)))), "{start}");
+        }
     }
 }

@@ -154,7 +154,6 @@ impl LadderShape {
             "every ladder covers the slack and counts rows"
         );
 
-        let has_value = |measure: usize| view.measures[measure].value.is_some();
         let cell_specs: Vec<CellSpec> = plan.columns.iter().map(|column| cell_spec(source, view, column)).collect();
 
         let has_text = |measure: usize| view.measures[measure].has_text();
@@ -198,7 +197,7 @@ impl LadderShape {
             text_measures: bit_mask((0..view.measures.len()).filter(|measure| has_text(*measure))),
             summed_measures: bit_mask(plan.columns.iter().filter(is_summed).map(|column| column.measure)),
             is_identity_mapping: plan.columns.iter().enumerate().all(|(index, column)| column.measure == index),
-            value_measures: bit_mask((0..view.measures.len()).filter(|measure| has_value(*measure))),
+            value_measures: view.value_measures(),
             fallible_measures,
             groups,
             longest,

@@ -7,6 +7,7 @@
 mod confirmed;
 mod doubts;
 mod known_times;
+mod periods;
 mod warnings;
 
 use std::collections::BTreeSet;
@@ -23,8 +24,8 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::Value;
 
-use self::confirmed::ConfirmedPeriods;
 use self::known_times::{KnownTimes, SourceExtent, StatedEnd, WindowKnowledge};
+use self::periods::PeriodSet;
 use self::warnings::LabelWarnings;
 use crate::checks::HistoryChecks;
 use crate::events::EventInput;
@@ -41,7 +42,7 @@ pub struct TrainingLabel {
     result: ServiceResult,
     source: SourceId,
     window: Span,
-    confirmed: ConfirmedPeriods,
+    confirmed: PeriodSet,
 }
 
 /// The labels of a training set, and what they are computed from.
@@ -85,7 +86,7 @@ impl TrainingLabel {
         );
 
         let plan = definitions.plan_for_label(QualifiedName { view: &view.name, feature: &feature.name })?;
-        let confirmed = ConfirmedPeriods::default();
+        let confirmed = PeriodSet::default();
         Ok(Self { name: name.to_owned(), plan, result, source: view.source, window: span, confirmed })
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
-use featuregrid_actors::training::{EventTimeline, PartitionSpan, ReplayCounts, TrainingMode};
+use featuregrid_actors::training::{LabelTimeline, PartitionSpan, ReplayCounts, TrainingMode};
 use featuregrid_files::event_files::LeftOutRecords;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
@@ -36,9 +36,9 @@ pub struct TrainingReport {
     /// The records that were read of each partition.
     pub(crate) partitions: BTreeMap<PartitionId, PartitionSpan>,
     /// For a label, the times of the events that were read of each partition.
-    pub(crate) event_times: BTreeMap<PartitionId, EventTimeline>,
+    pub(crate) event_times: BTreeMap<PartitionId, LabelTimeline>,
     /// For a label, the times of the events that it counts.
-    pub(crate) counted_times: EventTimeline,
+    pub(crate) counted_times: LabelTimeline,
     /// By source, the late records and dead letters that the event history lacks.
     pub(crate) left_out: BTreeMap<SourceId, LeftOutRecords>,
 }

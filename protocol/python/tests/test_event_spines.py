@@ -230,6 +230,15 @@ def test_label_warns_of_a_short_outage_in_a_steady_source() -> None:
         assert label_of_days(hours, [2, 10]) == [20, 0]
 
 
+@pytest.mark.parametrize("outage_hours", [1.5, 5])
+def test_label_warns_of_a_short_outage_among_years_of_events(outage_hours: float) -> None:
+    start = 400 * 24
+    every_two_minutes = (number / 30 + 0.01 for number in range(-720, 800 * 720))
+    hours = [hour for hour in every_two_minutes if not start <= hour < start + outage_hours]
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*0 instead of about .* from 2025-02-03T23:58"):
+        assert label_of_days(hours, [2, 400, 790])[::2] == [60, 60]
+
+
 def test_label_warns_of_too_few_events_to_show_a_hole() -> None:
     hours = [24.0 * day + hour for day in range(100, 107) for hour in (-1, 1)]
     with pytest.warns(fg.DataWarning, match="fewer than 20 events"):

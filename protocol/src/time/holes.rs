@@ -19,7 +19,7 @@ const REGULAR_PAUSE_MIN: Span = Span::seconds(2 * 3600);
 /// A natural pause lasts at most this many mean gaps. Random arrivals leave no longer one.
 const MEAN_GAPS_MAX: i64 = 20;
 /// A pause of this length is natural in any source.
-const QUIET_MAX: Span = Span::seconds(3600);
+pub const QUIET_MAX: Span = Span::seconds(3600);
 /// Events are sparse from this mean gap on. They often come in bursts, with many long pauses in between.
 const SPARSE_GAP_MIN: Span = Span::seconds(3600);
 /// Among sparse events, a pause is usual if this many others are at least a third as long.

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-use featuregrid_actors::training::EventTimeline;
-use featuregrid_protocol::time::holes::{HOLE_MIN, longest_pause};
+use featuregrid_actors::training::LabelTimeline;
+use featuregrid_protocol::time::holes::{HOLE_MIN, QUIET_MAX, longest_pause};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
-use super::confirmed::subtract;
-use super::known_times::overlap;
+use super::periods::PeriodSet;
 
 const DAY: Span = Span::seconds(86_400);
 pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
@@ -36,8 +35,6 @@ const LOW_PERIODS_MAX: usize = 4000;
 const EXCESS_MEAN_GAPS: f64 = 6.0;
 /// A gap is in doubt only if this many events lie within its own length of it.
 const NEAR_EVENTS_MIN: u64 = 8;
-/// A shorter gap is a natural pause in any source.
-const SHORT_GAP_MIN: Span = Span::seconds(3600);
 /// One in this many parts at each end of a short gap is left out when it is compared with other days.
 const GAP_MARGIN_DIVISOR: i64 = 20;
 /// How far daylight saving time can move the nights of a source.
@@ -78,7 +75,7 @@ impl fmt::Display for DoubtfulPeriod {
 
 /// The periods with suspiciously few of the `counted` events. Their source has events during `source_times`, and
 /// counts as complete until `end`.
-pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange, end: Timestamp) -> Vec<DoubtfulPeriod> {
+pub(super) fn of_events(counted: &LabelTimeline, source_times: TimeRange, end: Timestamp) -> Vec<DoubtfulPeriod> {
     let mut doubts = long_gaps(counted, source_times);
     doubts.extend(short_gaps(counted, source_times));
     if end > source_times.newest {
@@ -95,7 +92,7 @@ pub(super) fn of_events(counted: &EventTimeline, source_times: TimeRange, end: T
 /// events for much longer. `mean_gap` is what to expect between its events.
 pub(super) fn of_partition(
     number: u32,
-    times: &EventTimeline,
+    times: &LabelTimeline,
     mean_gap: Span,
     topic_times: TimeRange,
 ) -> impl Iterator<Item = DoubtfulPeriod> {
@@ -109,7 +106,7 @@ pub(super) fn of_partition(
 }
 
 /// The times without events within `extent`, including those before the first event and after the last one.
-fn gaps_of(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = Range<Timestamp>> {
+fn gaps_of(times: &LabelTimeline, extent: TimeRange) -> impl Iterator<Item = Range<Timestamp>> {
     let runs = times.runs().map(|(run, _)| run);
     let starts = [extent.oldest].into_iter().chain(runs.clone().map(|run| run.newest));
     let ends = runs.map(|run| run.oldest).chain([extent.newest]);
@@ -117,7 +114,7 @@ fn gaps_of(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = Ran
 }
 
 /// The gaps of at least a day that chance does not explain, and that stand out from the pauses of a usual week.
-fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPeriod> {
+fn long_gaps(counted: &LabelTimeline, source_times: TimeRange) -> Vec<DoubtfulPeriod> {
     let mut gaps = Vec::from_iter(gaps_of(counted, source_times));
     let length = |gap: &Range<Timestamp>| (gap.end - gap.start).0;
     gaps.sort_by_key(|gap| std::cmp::Reverse(length(gap)));
@@ -139,22 +136,22 @@ fn long_gaps(counted: &EventTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
     gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
 }
 
-/// The short gaps next to `silences`, as when one kind of event resumes hours after an outage. The silences are in
-/// order of their starts.
-pub(super) fn beside_silences(counted: &EventTimeline, silences: &[Range<Timestamp>]) -> Vec<DoubtfulPeriod> {
+/// The short gaps next to `silences`, as when one kind of event resumes hours after an outage.
+pub(super) fn beside_silences(counted: &LabelTimeline, silences: &[Range<Timestamp>]) -> Vec<DoubtfulPeriod> {
+    let silences = PeriodSet::from_iter(silences.iter().cloned());
     let gaps = gaps_of(counted, TimeRange::ALL);
-    let with_silence = gaps.filter(|gap| silences.iter().any(|silence| overlap(silence, gap)));
-    with_silence.flat_map(|gap| subtract(&gap, silences)).filter_map(|part| of_short_gap(counted, part)).collect()
+    let with_silence = gaps.filter(|gap| silences.overlaps(gap));
+    with_silence.flat_map(|gap| silences.remainders(&gap)).filter_map(|part| of_short_gap(counted, part)).collect()
 }
 
-fn short_gaps(times: &EventTimeline, extent: TimeRange) -> impl Iterator<Item = DoubtfulPeriod> {
+fn short_gaps(times: &LabelTimeline, extent: TimeRange) -> impl Iterator<Item = DoubtfulPeriod> {
     gaps_of(times, extent).filter_map(|gap| of_short_gap(times, gap))
 }
 
 /// Doubts a gap of less than a day at a time that is usually busy.
-fn of_short_gap(times: &EventTimeline, gap: Range<Timestamp>) -> Option<DoubtfulPeriod> {
+fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<DoubtfulPeriod> {
     let length = gap.end - gap.start;
-    if !(SHORT_GAP_MIN..HOLE_MIN).contains(&length) {
+    if !(QUIET_MAX..HOLE_MIN).contains(&length) {
         return None;
     }
 
@@ -172,7 +169,7 @@ fn of_short_gap(times: &EventTimeline, gap: Range<Timestamp>) -> Option<Doubtful
 }
 
 /// A low estimate of the events that are usual during `gap`, from the same hours of the neighbouring weeks or days.
-fn usual_events_of(times: &EventTimeline, gap: &Range<Timestamp>) -> u64 {
+fn usual_events_of(times: &LabelTimeline, gap: &Range<Timestamp>) -> u64 {
     // The batches on both sides of a gap recur at about the same times, and must not count as events within it.
     let margin = Span((gap.end - gap.start).0 / GAP_MARGIN_DIVISOR);
     let shifted = |shift: Span| gap.start + shift + margin..gap.end + shift - margin;
@@ -208,13 +205,11 @@ struct PeriodCounts {
 }
 
 impl PeriodCounts {
-    fn of_all_lengths(times: &EventTimeline) -> impl Iterator<Item = Self> {
-        // A timeline cannot count the events of periods that are shorter than its buckets.
-        let longest_run = times.runs().map(|(run, _)| run.newest - run.oldest).max().unwrap_or_default();
-        PERIODS.into_iter().filter(move |length| *length > longest_run).map(|length| Self::new(times, length))
+    fn of_all_lengths(times: &LabelTimeline) -> impl Iterator<Item = Self> {
+        PERIODS.into_iter().map(|length| Self::new(times, length))
     }
 
-    fn new(times: &EventTimeline, length: Span) -> Self {
+    fn new(times: &LabelTimeline, length: Span) -> Self {
         let mut events = BTreeMap::new();
         for (run, count) in times.runs() {
             *events.entry(run.oldest.0.div_euclid(length.0)).or_default() += count;
@@ -312,8 +307,8 @@ mod tests {
     }
 
     /// This many evenly spaced events on each day.
-    fn timeline(days: i64, events_on: impl Fn(i64) -> i64) -> EventTimeline {
-        let mut times = EventTimeline::default();
+    fn timeline(days: i64, events_on: impl Fn(i64) -> i64) -> LabelTimeline {
+        let mut times = LabelTimeline::default();
         for number in 0..days {
             let count = events_on(number);
             (0..count).for_each(|event| times.add(day(number) + Span(event * DAY.0 / count), 0));
@@ -377,11 +372,11 @@ mod tests {
 
     /// The short gaps of 30 days with an event every three minutes, but none in the hours for which `is_quiet` holds.
     fn short_gap_hours(is_quiet: impl Fn(i64) -> bool) -> Vec<i64> {
-        let mut times = EventTimeline::default();
+        let mut times = LabelTimeline::default();
         for number in (0..30 * 24 * 20).filter(|number| !is_quiet(number / 20)) {
             times.add(Timestamp(0) + Span::seconds(180 * number), 0);
         }
-        short_gaps(&times, times.times()).map(|doubt| doubt.period.end.0 / SHORT_GAP_MIN.0).collect()
+        short_gaps(&times, times.times()).map(|doubt| doubt.period.end.0 / QUIET_MAX.0).collect()
     }
 
     #[test]
@@ -401,11 +396,11 @@ mod tests {
 
     #[test]
     fn batches_and_a_change_of_the_clock_have_no_doubtful_gaps() {
-        let mut batches = EventTimeline::default();
+        let mut batches = LabelTimeline::default();
         (0..30_000).for_each(|number| batches.add(Timestamp(0) + Span::seconds(7200 * (number / 100)), 0));
         assert_eq!(short_gaps(&batches, batches.times()).count(), 0);
 
-        let mut office = EventTimeline::default();
+        let mut office = LabelTimeline::default();
         for (number, minute) in (0..60).flat_map(|number| (0..480).map(move |minute| (number, minute))) {
             let opening = if number < 30 { 13 } else { 14 };
             office.add(day(number) + Span::seconds(opening * 3600 + minute * 60), 0);

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use featuregrid_actors::training::EventTimeline;
+use featuregrid_actors::training::LabelTimeline;
 use featuregrid_files::event_files::LeftOutRecords;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::ImportedPast;
@@ -11,8 +11,8 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::confirmed::ConfirmedPeriods;
 use super::doubts::{self, DoubtfulPeriod, WEEK};
+use super::periods::{PeriodSet, overlap};
 use crate::report::TrainingReport;
 
 /// Among fewer events, chance alone can leave a gap that looks like a hole.
@@ -74,7 +74,7 @@ impl SourceExtent {
             |id: SourceId| report.event_times.iter().filter(move |(partition, _)| partition.source() == id);
         let events_of = |id: SourceId| timelines_of(id).map(|(_, times)| times.events()).sum::<u64>();
         let timelines = timelines_of(if events_of(source) > events_of(root) { source } else { root });
-        let mut all_times = EventTimeline::default();
+        let mut all_times = LabelTimeline::default();
         timelines.clone().for_each(|(_, times)| all_times.merge(times));
 
         let mut partition_holes = Vec::new();
@@ -138,7 +138,7 @@ impl SourceExtent {
 
 struct PartitionTimes {
     number: u32,
-    times: EventTimeline,
+    times: LabelTimeline,
     /// `None` if the partition has too few events.
     mean_gap: Option<Span>,
 }
@@ -148,7 +148,7 @@ fn quiet_partitions(used: &[PartitionTimes]) -> Vec<DoubtfulPeriod> {
     if used.len() < 2 {
         return Vec::new();
     }
-    let mut all_times = EventTimeline::default();
+    let mut all_times = LabelTimeline::default();
     for partition in used {
         all_times.merge(&partition.times);
     }
@@ -162,7 +162,7 @@ fn quiet_partitions(used: &[PartitionTimes]) -> Vec<DoubtfulPeriod> {
     doubts.collect()
 }
 
-fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
+fn holes_of(times: &LabelTimeline) -> Option<FoundHoles> {
     let mut found = (times.events() >= EVENTS_MIN).then(|| times.holes())?;
     found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times));
     Some(found)
@@ -170,7 +170,7 @@ fn holes_of(times: &EventTimeline) -> Option<FoundHoles> {
 
 /// Whether a gap of less than a day is natural, as on a slow weekend: at the rate of the day before or after it, or of
 /// the same time in the neighbouring weeks.
-fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &EventTimeline) -> bool {
+fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &LabelTimeline) -> bool {
     let extent = times.times();
     let length = gap.end - gap.start;
     let is_quiet = |period: Range<Timestamp>| {
@@ -206,7 +206,9 @@ pub(super) struct KnownTimes {
     /// Long periods without events, in which the cluster may just not have received them. In order of their starts.
     pub(super) silences: Vec<Range<Timestamp>>,
     /// The parts of `silences` that the user has not confirmed.
-    unconfirmed_silences: Vec<Range<Timestamp>>,
+    pub(super) unconfirmed_silences: Vec<Range<Timestamp>>,
+    /// The union of `unconfirmed_silences`.
+    doubtful: PeriodSet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,7 +225,7 @@ impl KnownTimes {
     pub(super) fn new(
         extent: &SourceExtent,
         stated_end: Option<StatedEnd>,
-        confirmed: &ConfirmedPeriods,
+        confirmed: &PeriodSet,
         first_window: &Range<Timestamp>,
     ) -> Option<Self> {
         let end = extent.history_end.or(extent.newest_event)?;
@@ -255,7 +257,8 @@ impl KnownTimes {
             unconfirmed_silences.extend(confirmed.remainders(silence).into_iter().filter(is_silence));
         }
         let before_events = confirmed.remainders(&(Timestamp::MIN..from));
-        Some(Self { before_events, until, silences, unconfirmed_silences })
+        let doubtful = unconfirmed_silences.iter().cloned().collect();
+        Some(Self { before_events, until, silences, unconfirmed_silences, doubtful })
     }
 
     /// `window` includes the time for which late events are accepted.
@@ -263,7 +266,7 @@ impl KnownTimes {
         if window.end > self.until {
             return WindowKnowledge::Outside;
         }
-        if self.unconfirmed_silences_in(window).next().is_some() {
+        if self.doubtful.overlaps(window) {
             WindowKnowledge::Doubtful
         } else if self.before_events.iter().any(|period| overlap(period, window)) {
             WindowKnowledge::Outside
@@ -272,19 +275,11 @@ impl KnownTimes {
         }
     }
 
-    pub(super) fn unconfirmed_silences_in(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &Range<Timestamp>> {
-        self.unconfirmed_silences.iter().filter(|silence| overlap(silence, period))
-    }
-
     /// Whether `period` overlaps a silence, and reaches less than a day beyond it.
     pub(super) fn is_edge_of_silence(&self, period: &Range<Timestamp>) -> bool {
         let mut overlapping = self.silences.iter().filter(|silence| overlap(silence, period));
         overlapping.any(|silence| silence.start < period.start + HOLE_MIN && period.end - HOLE_MIN < silence.end)
     }
-}
-
-pub(super) fn overlap(one: &Range<Timestamp>, other: &Range<Timestamp>) -> bool {
-    one.start < other.end && other.start < one.end
 }
 
 #[cfg(test)]
@@ -304,7 +299,7 @@ mod tests {
 
     /// The knowledge about the windows of ten hours that begin at these hours.
     fn knowledge<const N: usize>(extent: &SourceExtent, stated: Option<i64>, starts: [i64; N]) -> [WindowKnowledge; N] {
-        knowledge_with(extent, stated, &ConfirmedPeriods::default(), starts)
+        knowledge_with(extent, stated, &PeriodSet::default(), starts)
     }
 
     fn confirmed_knowledge<const N: usize>(
@@ -312,7 +307,7 @@ mod tests {
         hours: Range<i64>,
         starts: [i64; N],
     ) -> [WindowKnowledge; N] {
-        let mut confirmed = ConfirmedPeriods::default();
+        let mut confirmed = PeriodSet::default();
         confirmed.add(hour(hours.start)..hour(hours.end));
         knowledge_with(extent, None, &confirmed, starts)
     }
@@ -320,7 +315,7 @@ mod tests {
     fn knowledge_with<const N: usize>(
         extent: &SourceExtent,
         stated: Option<i64>,
-        confirmed: &ConfirmedPeriods,
+        confirmed: &PeriodSet,
         starts: [i64; N],
     ) -> [WindowKnowledge; N] {
         let window = |start: i64| hour(start)..hour(start + 10);
@@ -355,15 +350,14 @@ mod tests {
     fn end_that_is_stated_for_several_sources_explains_no_long_silence() {
         let stated = StatedEnd { time: hour(200), is_of_one_source: false };
         let window = hour(150)..hour(160);
-        let of =
-            |files| KnownTimes::new(&files, Some(stated), &ConfirmedPeriods::default(), &window).unwrap().of(&window);
+        let of = |files| KnownTimes::new(&files, Some(stated), &PeriodSet::default(), &window).unwrap().of(&window);
         assert_eq!([of(files_of(0..100)), of(files_of(0..190))], [Doubtful, Known]);
     }
 
     #[test]
     fn gap_of_hours_is_a_hole_only_between_busy_days() {
         let holes = |hours: &mut dyn Iterator<Item = i64>| {
-            let mut times = EventTimeline::default();
+            let mut times = LabelTimeline::default();
             hours.flat_map(|number| [hour(number); 3]).for_each(|time| times.add(time, 0));
             holes_of(&times).unwrap().holes
         };
@@ -389,7 +383,7 @@ mod tests {
         assert_eq!(knowledge(&files, None, [-25, -1, 0]), [Doubtful, Doubtful, Known]);
         assert_eq!(confirmed_knowledge(&files, -10..0, [-24, -10, -1]), [Outside, Known, Known]);
 
-        let long_windows = KnownTimes::new(&files, None, &ConfirmedPeriods::default(), &(hour(-25)..hour(25))).unwrap();
+        let long_windows = KnownTimes::new(&files, None, &PeriodSet::default(), &(hour(-25)..hour(25))).unwrap();
         assert_eq!(long_windows.of(&(hour(-1)..hour(49))), Outside);
     }
 
@@ -414,7 +408,7 @@ mod tests {
         let files = SourceExtent { newest_event: Some(hour(20)), ..SourceExtent::default() };
         assert_eq!(knowledge(&files, None, [10, 11]), [Known, Outside]);
         assert_eq!(knowledge(&files, Some(100), [90, 91]), [Known, Outside]);
-        let confirmed = &ConfirmedPeriods::default();
+        let confirmed = &PeriodSet::default();
         assert_eq!(
             KnownTimes::new(&SourceExtent::default(), Some(end_of_one_source(1)), confirmed, &(hour(0)..hour(1))),
             None

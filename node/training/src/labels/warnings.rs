@@ -9,8 +9,8 @@ use featuregrid_protocol::plan::{ExactLimits, LatePolicy, Operator, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::time::holes::HOLE_MIN;
 
-use super::confirmed::ConfirmedPeriods;
-use super::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge, overlap};
+use super::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge};
+use super::periods::PeriodSet;
 
 const ADVICE: &str = "add the missing events, or confirm with --labels-complete that there are none in that time";
 /// A warning names at most this many periods.
@@ -23,19 +23,16 @@ pub(super) struct LabelWarnings<'a> {
     pub(super) root_source: &'a SourcePlan,
     pub(super) extent: &'a SourceExtent,
     pub(super) known: &'a KnownTimes,
-    pub(super) confirmed: &'a ConfirmedPeriods,
+    pub(super) confirmed: &'a PeriodSet,
 }
 
 impl LabelWarnings<'_> {
     /// `windows` are those of all rows.
     pub(super) fn about_silences(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
         let Self { label, source, known, .. } = self;
-        let mut rows = 0;
-        let mut reached = BTreeSet::new();
-        for window in windows.filter(|window| matches!(known.of(window), WindowKnowledge::Doubtful)) {
-            rows += 1;
-            reached.extend(known.unconfirmed_silences_in(&window).map(|silence| (silence.start, silence.end)));
-        }
+        let (rows, doubtful) = count_and_unite(windows.filter(|window| known.of(window) == WindowKnowledge::Doubtful));
+        let reached = known.unconfirmed_silences.iter().filter(|silence| doubtful.overlaps(silence));
+        let reached = BTreeSet::from_iter(reached.map(|silence| (silence.start, silence.end)));
 
         let describe = |(start, end): (Timestamp, Timestamp)| {
             let text = if start == Timestamp::MIN { format!("before {end}") } else { format!("from {start} to {end}") };
@@ -78,18 +75,12 @@ impl LabelWarnings<'_> {
         let Self { label, source, extent, known, confirmed, .. } = self;
         // The edge of a silence has few events too, but those are not in doubt.
         let doubts = Vec::from_iter(extent.doubts.iter().filter(|doubt| !known.is_edge_of_silence(&doubt.period)));
-        let remainders = Vec::from_iter(doubts.iter().map(|doubt| confirmed.remainders(&doubt.period)));
-        let mut rows = 0;
-        let mut reached = BTreeSet::new();
-        for window in windows {
-            let is_reached = |at: &usize| remainders[*at].iter().any(|remainder| overlap(remainder, &window));
-            let mut own = (0..doubts.len()).filter(is_reached).peekable();
-            rows += usize::from(own.peek().is_some());
-            reached.extend(own);
-        }
+        let unconfirmed = PeriodSet::from_iter(doubts.iter().flat_map(|doubt| confirmed.remainders(&doubt.period)));
+        let (rows, doubtful) = count_and_unite(windows.filter(|window| unconfirmed.overlaps(window)));
 
-        let describe = |at: usize| (doubts[at].period.clone(), doubts[at].to_string());
-        let periods = list_longest(reached.into_iter().map(describe).collect())?;
+        let is_reached = |period| confirmed.remainders(period).iter().any(|part| doubtful.overlaps(part));
+        let reached = doubts.into_iter().filter(|doubt| is_reached(&doubt.period));
+        let periods = list_longest(reached.map(|doubt| (doubt.period.clone(), doubt.to_string())).collect())?;
         Some(format!(
             "the label `{label}` may be too low in {rows} rows whose window reaches a dip in the events that it counts of `{source}`: {periods}; {ADVICE}"
         ))
@@ -149,18 +140,27 @@ impl LabelWarnings<'_> {
     }
 }
 
+/// The number of `windows`, and their union.
+fn count_and_unite(windows: impl Iterator<Item = Range<Timestamp>>) -> (usize, PeriodSet) {
+    let mut count = 0;
+    let union = windows.inspect(|_| count += 1).collect();
+    (count, union)
+}
+
 /// Joins the descriptions of the longest periods, without those that overlap a longer one. `None` if there are none.
 fn list_longest(mut periods: Vec<(Range<Timestamp>, String)>) -> Option<String> {
     periods.sort_by_key(|(period, _)| Reverse(period.end - period.start));
-    let mut distinct: Vec<(Range<Timestamp>, String)> = Vec::new();
+    let mut longer = PeriodSet::default();
+    let mut distinct = Vec::new();
     for (period, text) in periods {
-        if !distinct.iter().any(|(longer, _)| overlap(longer, &period)) {
-            distinct.push((period, text));
+        if !longer.overlaps(&period) {
+            longer.add(period);
+            distinct.push(text);
         }
     }
 
     let unlisted = distinct.len().saturating_sub(LISTED_MAX);
-    let mut texts = Vec::from_iter(distinct.into_iter().take(LISTED_MAX).map(|(_, text)| text));
+    let mut texts = Vec::from_iter(distinct.into_iter().take(LISTED_MAX));
     texts.extend((unlisted > 0).then(|| format!("and {unlisted} shorter ones")));
     (!texts.is_empty()).then(|| texts.join(", "))
 }

@@ -117,12 +117,12 @@ impl<const SHIFT_MAX: u32> Timeline<SHIFT_MAX> {
         self.buckets_near(period).map(|bucket| bucket.share_of(period)).sum::<f64>() as u64
     }
 
-    /// The timeline without the buckets that end before `time`.
+    /// The buckets that reach into `times`.
     #[must_use]
-    pub fn since(&self, time: Timestamp) -> Self {
-        let mut later = self.clone();
-        later.buckets.retain(|_, bucket| bucket.last >= time);
-        later
+    pub fn during(&self, times: TimeRange) -> Self {
+        let period = times.oldest..times.newest;
+        let buckets = self.buckets_near(&period).filter(|it| times.oldest <= it.last && it.first.0 <= times.newest);
+        Self { shift: self.shift, buckets: buckets.map(|bucket| (bucket.last.0 >> self.shift, *bucket)).collect() }
     }
 
     fn buckets_near(&self, period: &Range<Timestamp>) -> impl Iterator<Item = &TimeBucket> {

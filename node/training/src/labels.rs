@@ -245,6 +245,8 @@ impl LabelJob<'_> {
             ));
         }
         warnings.extend(describe.about_labelled_rows(windows));
+        let dips = describe.dips();
+        set.answers.flag_last_label(|row| dips.overlaps(&window(starts[row])));
         if let Some(column) = set.answers.labels().last() {
             warnings.extend(label.warnings_about_values(column, starts.len(), &describe));
         }

@@ -327,6 +327,16 @@ impl TrainingResults {
         unknown
     }
 
+    /// Gives the last label the flag `partial_coverage` in some rows, which keep their values.
+    pub(crate) fn flag_last_label(&mut self, is_doubtful: impl Fn(usize) -> bool) {
+        let marks = self.columns.last_mut().into_iter().flat_map(|column| &mut column.marks);
+        for (row, mark) in marks.enumerate() {
+            if let Some(status) = mark.status().filter(|_| is_doubtful(row)) {
+                *mark = StatusAndFlags::new(status, (mark.bits() | FeatureColumn::PARTIAL_COVERAGE) as u8);
+            }
+        }
+    }
+
     pub(crate) fn labels(&self) -> &[TrainingColumn] {
         &self.columns[self.columns.len() - self.labels..]
     }

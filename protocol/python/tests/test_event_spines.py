@@ -239,6 +239,17 @@ def test_label_warns_of_a_short_outage_among_years_of_events(outage_hours: float
         assert label_of_days(hours, [2, 400, 790])[::2] == [60, 60]
 
 
+def test_stray_event_hides_no_outage_and_its_rows_are_flagged() -> None:
+    hours = [number / 10 + 0.05 for number in range(-240, 4800) if not 480 <= number < 520]
+    chargebacks = pd.DataFrame({"card": 0, "ts": [START + timedelta(hours=hour) for hour in (-200_000, *hours)]})
+    spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day) for day in (2, 10)]})
+    events = {"chargebacks": chargebacks}
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows.*from 2024-01-02T23:57"):
+        table = fg.evaluate(DEFINITIONS, events, spine, features=["disputes"], labels=FRAUD)
+    assert list(table["fraud"]) == [0, 20]
+    assert ["partial_coverage" in str(flags) for flags in table["flags"]] == [True, False]
+
+
 def test_label_warns_of_too_few_events_to_show_a_hole() -> None:
     hours = [24.0 * day + hour for day in range(100, 107) for hour in (-1, 1)]
     with pytest.warns(fg.DataWarning, match="fewer than 20 events"):

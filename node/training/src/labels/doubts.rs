@@ -35,6 +35,8 @@ const LOW_PERIODS_MAX: usize = 4000;
 const EXCESS_MEAN_GAPS: f64 = 6.0;
 /// A gap is in doubt only if this many events lie within its own length of it.
 const NEAR_EVENTS_MIN: u64 = 8;
+/// The estimate of the events that are usual during a short gap is low. It reaches this if they are about 25.
+const SHORT_GAP_EVENTS_MIN: u64 = 18;
 /// One in this many parts at each end of a short gap is left out when it is compared with other days.
 const GAP_MARGIN_DIVISOR: i64 = 20;
 /// How far daylight saving time can move the nights of a source.
@@ -105,6 +107,23 @@ pub(super) fn of_partition(
     doubts.map(move |doubt| DoubtfulPeriod { partition: Some(number), ..doubt })
 }
 
+/// The times of all events, and then those of each part if gaps of a week or more divide them. A search in such a part
+/// does not take the empty weeks beside it for the usual rate, as it would after a stray event with a wrong year.
+pub(super) fn eras(times: &LabelTimeline) -> Vec<TimeRange> {
+    let all = times.times();
+    let mut eras = vec![all];
+    let mut oldest = all.oldest;
+    for gap in gaps_of(times, all).filter(|gap| gap.start + WEEK <= gap.end) {
+        eras.push(TimeRange { oldest, newest: gap.start });
+        oldest = gap.end;
+    }
+    if eras.len() > 1 {
+        eras.push(TimeRange { oldest, ..all });
+    }
+    eras.retain(|era| *era == all || era.oldest + DAY <= era.newest);
+    eras
+}
+
 /// The times without events within `extent`, including those before the first event and after the last one.
 fn gaps_of(times: &LabelTimeline, extent: TimeRange) -> impl Iterator<Item = Range<Timestamp>> {
     let runs = times.runs().map(|(run, _)| run);
@@ -148,10 +167,10 @@ fn short_gaps(times: &LabelTimeline, extent: TimeRange) -> impl Iterator<Item = 
     gaps_of(times, extent).filter_map(|gap| of_short_gap(times, gap))
 }
 
-/// Doubts a gap of less than a day at a time that is usually busy.
+/// Doubts a gap of less than a week at a time that is usually busy.
 fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<DoubtfulPeriod> {
     let length = gap.end - gap.start;
-    if !(QUIET_MAX..HOLE_MIN).contains(&length) {
+    if !(QUIET_MAX..WEEK).contains(&length) {
         return None;
     }
 
@@ -165,7 +184,7 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
 
     let usual_events = usual_events_of(times, &gap);
     let sign = LossSign::FewEvents { events: 0, usual_events };
-    (usual_events >= USUAL_EVENTS_MIN).then_some(DoubtfulPeriod { period: gap, partition: None, sign })
+    (usual_events >= SHORT_GAP_EVENTS_MIN).then_some(DoubtfulPeriod { period: gap, partition: None, sign })
 }
 
 /// A low estimate of the events that are usual during `gap`, from the same hours of the neighbouring weeks or days.
@@ -236,7 +255,7 @@ impl PeriodCounts {
             let usual_min =
                 if events == 0 && self.length >= DAY { USUAL_EVENTS_FOR_EMPTY_MIN } else { USUAL_EVENTS_MIN };
             let is_dip = usual_events >= usual_min && events * DIP_FACTOR < usual_events;
-            is_dip.then(|| self.few_events(number..number + 1, usual_events))
+            is_dip.then(|| self.few_events(number..number + 1, events, usual_events))
         };
         numbers.filter_map(dip).collect()
     }
@@ -279,20 +298,20 @@ impl PeriodCounts {
             let number = first + passed * direction;
             let Some(events) = self.count(number) else { break };
             match usual(first + passed % periods_in_week * direction) {
-                Some(usual) if events * factor < usual => low.push((number, usual)),
+                Some(usual) if events * factor < usual => low.push((number, events, usual)),
                 None if passed > 0 => {}
                 _ => break,
             }
         }
 
         // A single period is left to the search for dips. The first and the last one may also just be incomplete.
-        let (last, _) = *low.last().filter(|_| low.len() >= 2)?;
-        let usual_events = low.iter().map(|(_, usual)| usual).sum();
-        Some(self.few_events(first.min(last)..first.max(last) + 1, usual_events))
+        let (last, ..) = *low.last().filter(|_| low.len() >= 2)?;
+        let events = low.iter().map(|(_, events, _)| events).sum();
+        let usual_events = low.iter().map(|(.., usual)| usual).sum();
+        Some(self.few_events(first.min(last)..first.max(last) + 1, events, usual_events))
     }
 
-    fn few_events(&self, numbers: Range<i64>, usual_events: u64) -> DoubtfulPeriod {
-        let events = self.events.range(numbers.clone()).map(|(_, events)| events).sum();
+    fn few_events(&self, numbers: Range<i64>, events: u64, usual_events: u64) -> DoubtfulPeriod {
         let period = Timestamp(numbers.start * self.length.0)..Timestamp(numbers.end * self.length.0);
         DoubtfulPeriod { period, partition: None, sign: LossSign::FewEvents { events, usual_events } }
     }
@@ -425,6 +444,16 @@ mod tests {
         let topic_times = TimeRange { newest: hours_later, ..steady.times() };
         let of_one = of_partition(1, &steady, Span::seconds(180), topic_times);
         assert_eq!(Vec::from_iter(of_one.map(|doubt| doubt.period)), [silence]);
+    }
+
+    #[test]
+    fn stray_events_are_in_no_era_but_the_whole() {
+        let mut times = timeline(30, |number| if (10..20).contains(&number) { 0 } else { 2 });
+        let whole = times.times();
+        let halves = [TimeRange { newest: day(9) + Span(DAY.0 / 2), ..whole }, TimeRange { oldest: day(20), ..whole }];
+        times.add(day(-9000), 0);
+        assert_eq!(eras(&times), [times.times(), halves[0], halves[1]]);
+        assert_eq!(eras(&timeline(30, |_| 2)), [whole]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 use super::doubts::{self, DoubtfulPeriod, WEEK};
 use super::periods::{PeriodSet, overlap};
@@ -83,7 +83,7 @@ impl SourceExtent {
         for (partition, times) in timelines {
             let found = holes_of(times);
             // In the time of an import, a partition has at most a few replayed records.
-            let after_import = times.since(imported_until);
+            let after_import = times.during(TimeRange { oldest: imported_until, ..TimeRange::ALL });
             if !partition.is_import() && after_import.events() > 0 {
                 let mean_gap = found.as_ref().and_then(|found| found.mean_gap);
                 topic_partitions.push(PartitionTimes { number: partition.number(), times: after_import, mean_gap });
@@ -94,8 +94,12 @@ impl SourceExtent {
 
         // A stated end explains a short silence after the newest event.
         let end = history_end.filter(|_| stated_end.is_none()).unwrap_or(Timestamp::MIN);
-        let mut doubts = doubts::of_events(&report.counted_times, all_times.times(), end);
-        doubts.extend(quiet_partitions(&topic_partitions));
+        let mut doubts = Vec::new();
+        for era in doubts::eras(&all_times) {
+            let end = if era.newest == all_times.times().newest { end } else { Timestamp::MIN };
+            doubts.extend(doubts::of_events(&report.counted_times.during(era), era, end));
+            doubts.extend(quiet_partitions(&topic_partitions, era));
+        }
 
         let of_history = [root, source].into_iter().filter_map(|id| report.left_out.get(&id).copied()).max();
         let mut left_out = of_history.unwrap_or_default();
@@ -143,8 +147,10 @@ struct PartitionTimes {
     mean_gap: Option<Span>,
 }
 
-/// The times in which one of the used partitions of a topic has too few events.
-fn quiet_partitions(used: &[PartitionTimes]) -> Vec<DoubtfulPeriod> {
+/// The times within `era` in which one of the used partitions of a topic has too few events.
+fn quiet_partitions(partitions: &[PartitionTimes], era: TimeRange) -> Vec<DoubtfulPeriod> {
+    let in_era = partitions.iter().map(|it| PartitionTimes { times: it.times.during(era), ..*it });
+    let used = &Vec::from_iter(in_era.filter(|partition| partition.times.events() > 0));
     if used.len() < 2 {
         return Vec::new();
     }

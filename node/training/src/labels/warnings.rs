@@ -9,6 +9,7 @@ use featuregrid_protocol::plan::{ExactLimits, LatePolicy, Operator, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::time::holes::HOLE_MIN;
 
+use super::doubts::DoubtfulPeriod;
 use super::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge};
 use super::periods::PeriodSet;
 
@@ -71,18 +72,30 @@ impl LabelWarnings<'_> {
         ))
     }
 
-    fn about_dips(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
-        let Self { label, source, extent, known, confirmed, .. } = self;
+    fn doubts(&self) -> impl Iterator<Item = &DoubtfulPeriod> {
+        let has_enough_events = self.extent.counted_events >= EVENTS_MIN;
         // The edge of a silence has few events too, but those are not in doubt.
-        let doubts = Vec::from_iter(extent.doubts.iter().filter(|doubt| !known.is_edge_of_silence(&doubt.period)));
-        let unconfirmed = PeriodSet::from_iter(doubts.iter().flat_map(|doubt| confirmed.remainders(&doubt.period)));
-        let (rows, doubtful) = count_and_unite(windows.filter(|window| unconfirmed.overlaps(window)));
+        self.extent
+            .doubts
+            .iter()
+            .filter(move |doubt| has_enough_events && !self.known.is_edge_of_silence(&doubt.period))
+    }
+
+    /// The times with suspiciously few events that the user has not confirmed.
+    pub(super) fn dips(&self) -> PeriodSet {
+        self.doubts().flat_map(|doubt| self.confirmed.remainders(&doubt.period)).collect()
+    }
+
+    fn about_dips(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
+        let Self { label, source, confirmed, .. } = self;
+        let dips = self.dips();
+        let (rows, doubtful) = count_and_unite(windows.filter(|window| dips.overlaps(window)));
 
         let is_reached = |period| confirmed.remainders(period).iter().any(|part| doubtful.overlaps(part));
-        let reached = doubts.into_iter().filter(|doubt| is_reached(&doubt.period));
+        let reached = self.doubts().filter(|doubt| is_reached(&doubt.period));
         let periods = list_longest(reached.map(|doubt| (doubt.period.clone(), doubt.to_string())).collect())?;
         Some(format!(
-            "the label `{label}` may be too low in {rows} rows whose window reaches a dip in the events that it counts of `{source}`: {periods}; {ADVICE}"
+            "the label `{label}` may be too low in {rows} rows whose window reaches a dip in the events that it counts of `{source}`: {periods}; these rows have the flag `partial_coverage`; {ADVICE}"
         ))
     }
 

@@ -39,6 +39,8 @@ const NEAR_EVENTS_MIN: u64 = 8;
 const SHORT_GAP_EVENTS_MIN: u64 = 18;
 /// One in this many parts at each end of a short gap is left out when it is compared with other days.
 const GAP_MARGIN_DIVISOR: i64 = 20;
+/// With a wider margin, a weekend would hide the outage of the next morning.
+const GAP_MARGIN_MAX: Span = Span::seconds(1800);
 /// How far daylight saving time can move the nights of a source.
 const CLOCK_CHANGES: [Span; 3] = [Span::seconds(-3600), Span(0), Span::seconds(3600)];
 
@@ -190,7 +192,7 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
 /// A low estimate of the events that are usual during `gap`, from the same hours of the neighbouring weeks or days.
 fn usual_events_of(times: &LabelTimeline, gap: &Range<Timestamp>) -> u64 {
     // The batches on both sides of a gap recur at about the same times, and must not count as events within it.
-    let margin = Span((gap.end - gap.start).0 / GAP_MARGIN_DIVISOR);
+    let margin = Span((gap.end - gap.start).0 / GAP_MARGIN_DIVISOR).min(GAP_MARGIN_MAX);
     let shifted = |shift: Span| gap.start + shift + margin..gap.end + shift - margin;
     let events_after = |shift: Span| {
         let counts = CLOCK_CHANGES.map(|change| times.events_within(&shifted(Span(shift.0 + change.0))));
@@ -403,6 +405,13 @@ mod tests {
         assert_eq!(short_gap_hours(|hour| (300..305).contains(&hour)), [305]);
         assert_eq!(short_gap_hours(|hour| (1..22).contains(&hour) || (707..719).contains(&hour)), [22, 719]);
         assert_eq!(short_gap_hours(|hour| hour % 24 < 8 || (300..303).contains(&hour)), [303]);
+    }
+
+    #[test]
+    fn outage_of_a_monday_morning_is_in_doubt_with_its_weekend() {
+        let is_closed = |hour: i64| !(8..18).contains(&(hour % 24)) || hour / 24 % 7 >= 5;
+        assert!(short_gap_hours(is_closed).is_empty());
+        assert_eq!(short_gap_hours(|hour| is_closed(hour) || (344..347).contains(&hour)), [347]);
     }
 
     #[test]

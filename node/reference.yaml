@@ -176,6 +176,11 @@ history:
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --history-keep.
   keep: forever
 
+  # Time after the end of a day at which the files of each partition for that day are merged. While that happens, other tools can
+  # briefly see a row twice. Has no effect if history.every is off.
+  # Range: 1h to 36500d, or off. Default: off. Flag: --history-compact-after.
+  compact_after: off
+
 backfill:
   # Records per second that this node reads for a backfill or an import. If it is not set, a backfill uses the processor time that
   # reads and live ingest leave.

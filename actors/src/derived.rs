@@ -13,11 +13,13 @@
 //! - `evaluator` decides which reads an event needs and what their answers mean, for the loader and for fills.
 //! - `event` tracks the progress of one event's lookups.
 //! - `loader` batches the reads, and `partition` turns the parent's records into the files of the derived log.
+//! - `lanes` orders the writes of several nodes, each of which bundles the files of its partitions.
 //! - `repair` finds the marked values to recompute, and `repair_schedule` decides when, within a `repair_budget`.
 //! - `lost_hits` reports the values that a fill no longer finds, and `premature` those that it has read too early.
 
 mod evaluator;
 mod event;
+mod lanes;
 mod loader;
 mod lost_hits;
 mod partition;
@@ -29,6 +31,7 @@ mod repair_schedule;
 
 pub use self::evaluator::{LookupEvaluator, LookupRead};
 pub use self::event::EventLookups;
+pub use self::lanes::KnownLanes;
 pub use self::loader::{DerivedLoader, LookupBatch};
 pub use self::lost_hits::LostHits;
 pub use self::premature::PrematureLookups;

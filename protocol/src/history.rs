@@ -8,15 +8,18 @@
 //! link 0 --[0, 812)--> link 812 --[812, 1400)--> link 1400     one file between two links, named by the first
 //! ```
 //! A file's name depends only on the preceding link. The first writer of a name wins, and other writers continue from
-//! the end of that file.
+//! the end of that file. Compaction later replaces consecutive files of a day, the *originals*, by a *merged* file.
 
 mod backlog;
+mod compaction;
 mod coverage;
 mod starts;
 
+use std::cmp::Ordering;
 use std::fmt;
 
 pub use backlog::FirstBacklog;
+pub use compaction::CompactionRecord;
 pub use coverage::{HistoryCoverage, SourceCoverage};
 use serde::{Deserialize, Serialize};
 pub use starts::{HistoryFileStart, HistoryStarts};
@@ -49,6 +52,11 @@ impl UtcDay {
         Timestamp(i64::from(self.0) * Self::LENGTH.0)
     }
 
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self::of(self.begin() + Self::LENGTH)
+    }
+
     /// Reads `2026-12-18`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -64,7 +72,10 @@ impl fmt::Display for UtcDay {
 }
 
 /// The name of a file below the history's folder: `source=payments/day=2026-12-18/00003-00000000000000012345.parquet`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+///
+/// A merged file is called `PARTITION-LAST_from_FIRST.parquet`, after the first offsets of its last and first original.
+/// So it is listed after its originals, and a listing that misses a deleted one finds the merged file.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HistoryFileName {
     pub source: String,
     /// The day of the partition's log time at the start of the file.
@@ -73,6 +84,8 @@ pub struct HistoryFileName {
     pub partition: u32,
     /// The first offset that the file covers.
     pub from: Offset,
+    /// In a merged file, the first offset of its last original.
+    pub last_original: Option<Offset>,
 }
 
 impl HistoryFileName {
@@ -81,14 +94,39 @@ impl HistoryFileName {
     pub fn parse(text: &str) -> Option<Self> {
         let (source, rest) = text.strip_prefix("source=")?.split_once("/day=")?;
         let (day, file) = rest.split_once('/')?;
-        let (partition, from) = file.strip_suffix(".parquet")?.split_once('-')?;
-        let name = Self {
-            source: source.to_owned(),
-            day: UtcDay::parse(day)?,
-            partition: partition.parse().ok()?,
-            from: from.parse().ok()?,
-        };
+        let (partition, from, last_original) = Self::parse_file(file)?;
+        let name = Self { source: source.to_owned(), day: UtcDay::parse(day)?, partition, from, last_original };
         (name.to_string() == text).then_some(name)
+    }
+
+    /// Parses a name without its folders into the partition, the first offset and [`Self::last_original`].
+    #[must_use]
+    pub fn parse_file(file: &str) -> Option<(u32, Offset, Option<Offset>)> {
+        let (partition, offsets) = file.strip_suffix(".parquet")?.split_once('-')?;
+        let (from, last_original) = match offsets.split_once("_from_") {
+            Some((last, from)) => (from, Some(last.parse().ok()?)),
+            None => (offsets, None),
+        };
+        Some((partition.parse().ok()?, from.parse().ok()?, last_original))
+    }
+
+    /// The name of the original that begins at `start`.
+    #[must_use]
+    pub fn original(source: &str, partition: u32, start: HistoryFileStart) -> Self {
+        Self { source: source.to_owned(), day: start.day, partition, from: start.from, last_original: None }
+    }
+
+    /// Whether this is a merged file that replaces `other`.
+    #[must_use]
+    pub fn replaces(&self, other: &Self) -> bool {
+        let has_offset = self.last_original.is_some_and(|last| (self.from..=last).contains(&other.from));
+        let is_same_folder = self.day == other.day && self.source == other.source;
+        has_offset && other.last_original.is_none() && self.partition == other.partition && is_same_folder
+    }
+
+    fn path_order(&self) -> (&str, UtcDay, u32, Offset, Option<Offset>) {
+        let Self { source, day, partition, from, last_original } = self;
+        (source, *day, *partition, last_original.unwrap_or(*from), last_original.map(|_| *from))
     }
 
     /// Formats a file name from its parts. `day` may be a pattern.
@@ -103,9 +141,25 @@ impl HistoryFileName {
     }
 }
 
+impl Ord for HistoryFileName {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.path_order().cmp(&other.path_order())
+    }
+}
+
+impl PartialOrd for HistoryFileName {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl fmt::Display for HistoryFileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Self::format(&self.source, self.day, self.partition, self.from))
+        let Self { source, day, partition, from, last_original } = self;
+        match last_original {
+            Some(last) => write!(f, "source={source}/day={day}/{partition:05}-{last:020}_from_{from:020}.parquet"),
+            None => f.write_str(&Self::format(source, day, *partition, *from)),
+        }
     }
 }
 
@@ -127,8 +181,7 @@ impl HistoryLink {
     /// The name of the file that begins here.
     #[must_use]
     pub fn file(&self, source: &str, partition: PartitionId) -> HistoryFileName {
-        let HistoryFileStart { from, day } = self.start();
-        HistoryFileName { source: source.to_owned(), day, partition: partition.number(), from }
+        HistoryFileName::original(source, partition.number(), self.start())
     }
 
     /// The offset and day of the file that begins at this link.
@@ -200,6 +253,20 @@ mod tests {
         {
             assert_eq!(HistoryFileName::parse(foreign), None, "{foreign}");
         }
+    }
+
+    #[test]
+    fn merged_file_follows_and_replaces_its_originals() {
+        let original = |from| HistoryFileName::original("a", 3, HistoryFileStart { from, day: UtcDay(0) });
+        let merged = HistoryFileName { last_original: Some(30), ..original(10) };
+        let text = "source=a/day=1970-01-01/00003-00000000000000000030_from_00000000000000000010.parquet";
+        assert_eq!(merged.to_string(), text);
+        assert_eq!(HistoryFileName::parse(text).as_ref(), Some(&merged));
+        assert_eq!([9, 10, 30, 31].map(|from| merged.replaces(&original(from))), [false, true, true, false]);
+        assert!(!merged.replaces(&merged) && !merged.replaces(&HistoryFileName { day: UtcDay(1), ..original(30) }));
+
+        let listed = [original(10), original(30), merged, original(31)];
+        assert!(listed.is_sorted() && listed.map(|name| name.to_string()).is_sorted());
     }
 
     proptest! {

@@ -197,8 +197,11 @@ pub const STORE_RETRY_AFTER: Span = Span::millis(100);
 /// Concurrent store reads per state machine: enough to hide latency, few enough to avoid throttling.
 pub const STORE_READS_MAX: usize = 32;
 
-/// Poll interval for the next control entry or a pending decision; small compared with [`HOLD_MAX`].
+/// Poll interval for a pending decision; small compared with [`HOLD_MAX`].
 pub const CONTROL_POLL_EVERY: Span = Span::millis(200);
+/// Poll interval for the next control entry. Its coordinator announces it, so the poll matters only if that message is
+/// lost. It leaves half of [`HOLD_MAX`] for the report.
+pub const CONTROL_WATCH_EVERY: Span = Span::seconds(1);
 /// A paused node resends its report this often, because messages can be lost.
 pub const REPORT_EVERY: Span = Span::millis(200);
 /// Delay before an aborted proposal is retried under the next index, so that a takeover can make progress.

@@ -1,10 +1,12 @@
 //! The scenario `derived`: the loaders, fills and repairs of derived sources, under changing definitions (PROTOCOLS L).
 //!
 //! It has no network and no ownership. The `world` has the logs, to which the `producer` and the `loading` append, and
-//! each `node` follows them at its own pace. `changes` adds control entries, whose `backfill` begins with a `fill`.
+//! each `node` follows them at its own pace, as far as it knows their `bundles`.
+//! `changes` adds control entries, whose `backfill` begins with a `fill`.
 //! `checks` compares the derived logs and all reads with the `reference`, and each run ends with a `refill`.
 
 mod backfill;
+mod bundles;
 mod changes;
 mod checks;
 mod fill;

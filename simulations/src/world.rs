@@ -638,11 +638,13 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::HistoryStarts
+            | ObjectKey::HistoryCompaction
             | ObjectKey::FirstBacklog
             | ObjectKey::Bookmark(_)
             | ObjectKey::Import(..)
             | ObjectKey::Segment(..)
             | ObjectKey::DerivedSegment(..)
+            | ObjectKey::Bundle(..)
             | ObjectKey::LookupBlock(..)
             | ObjectKey::FillIndex(..)
             | ObjectKey::Health(..)

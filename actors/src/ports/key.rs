@@ -16,6 +16,7 @@
 //! ends/log                                log end offsets over time, for the staleness of restored state
 //! ends/first                              log end offsets at the first start, if the topics had records
 //! ends/history                            how far the event history is complete
+//! ends/compaction                         how far the files of the event history are merged
 //! schema/7                                the schema with the id 7
 //! schema/7@5f1c09a2d4e3b876               the same for one topic, if `schema/7` belongs to another
 //! schema-use/00002/7                       empty; source 2 has used that schema
@@ -35,6 +36,7 @@
 //! usage/reads                             when features were last read
 //! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
 //! derived/00003/0000001/00000000000000012345   the same for partition 1 of the derived source 3
+//! derived/00003/bundles/0000000002/00000000000000000007   bundle 7 in lane 2: segments of several partitions
 //! lookups/enriched/5f1c09a2d4e3b876       lookups that a fill has computed
 //! lookups/enriched/fill-00000000000000000007   lists the lookup blocks that are valid after the fill of entry 7
 //! erasure/progress                        the last erasure that is complete in snapshots and objects
@@ -47,7 +49,7 @@
 
 use std::fmt;
 
-use featuregrid_protocol::derived::BlockId;
+use featuregrid_protocol::derived::{BlockId, BundleId, LaneId};
 use featuregrid_protocol::history::{HistoryFileName, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;
@@ -73,6 +75,8 @@ pub enum ObjectKey {
     HistoryCoverage,
     /// Where the event history of each partition begins.
     HistoryStarts,
+    /// How far the files of the event history are merged.
+    HistoryCompaction,
     /// Log end offsets at the first start of the cluster.
     FirstBacklog,
     /// The schema with this id.
@@ -104,6 +108,8 @@ pub enum ObjectKey {
     Segment(SourceId, Offset),
     /// The segment that begins at this offset in a partition of a derived source.
     DerivedSegment(PartitionId, Offset),
+    /// Segments of several partitions of a derived source.
+    Bundle(SourceId, BundleId),
     /// A block of lookup results for past events of the named derived source.
     LookupBlock(String, BlockId),
     /// The index of the named source's lookup blocks, from the fill that this control entry began.
@@ -206,6 +212,7 @@ impl ObjectKey {
                 | Self::Import(..)
                 | Self::Segment(..)
                 | Self::DerivedSegment(..)
+                | Self::Bundle(..)
                 | Self::LookupBlock(..)
                 | Self::FillIndex(..)
                 | Self::Health(..)
@@ -223,6 +230,7 @@ impl ObjectKey {
                 | Self::Import(_, _, Some(_))
                 | Self::Segment(..)
                 | Self::DerivedSegment(..)
+                | Self::Bundle(..)
                 | Self::LookupBlock(..)
                 | Self::SinkFile(..)
                 | Self::SinkDeadLetters(..)
@@ -245,10 +253,17 @@ impl ObjectKey {
                 | Self::Import(..)
                 | Self::Segment(..)
                 | Self::DerivedSegment(..)
+                | Self::Bundle(..)
                 | Self::LookupBlock(..)
                 | Self::FillIndex(..)
                 | Self::SinkFile(..)
         )
+    }
+
+    /// Whether the object belongs to the log of a table or of a derived source.
+    #[must_use]
+    pub fn has_segments(&self) -> bool {
+        matches!(self, Self::Segment(..) | Self::DerivedSegment(..) | Self::Bundle(..))
     }
 
     /// The range of a manifest.
@@ -283,6 +298,7 @@ impl ObjectKey {
             "topic" if !name.contains('/') => Self::Topic(name.to_owned()),
             "ends" if name == "log" => Self::LogEnds,
             "ends" if name == "history" => Self::HistoryCoverage,
+            "ends" if name == "compaction" => Self::HistoryCompaction,
             "ends" if name == "first" => Self::FirstBacklog,
             "schema" => match name.split_once('@') {
                 Some((id, topic)) => Self::TopicSchema(SchemaId::parse(id)?, u64::from_str_radix(topic, 16).ok()?),
@@ -313,6 +329,11 @@ impl ObjectKey {
             "table" => {
                 let (source, first) = name.split_once('/')?;
                 Self::Segment(SourceId(source.parse().ok()?), first.parse().ok()?)
+            }
+            "derived" if let Some((source, rest)) = name.split_once("/bundles/") => {
+                let (lane, number) = rest.split_once('/')?;
+                let id = BundleId { lane: LaneId(lane.parse().ok()?), number: number.parse().ok()? };
+                Self::Bundle(SourceId(source.parse().ok()?), id)
             }
             "derived" => {
                 let (source, rest) = name.split_once('/')?;
@@ -381,6 +402,7 @@ impl fmt::Display for ObjectKey {
             Self::LogEnds => write!(f, "ends/log"),
             Self::HistoryCoverage => write!(f, "ends/history"),
             Self::HistoryStarts => write!(f, "begin/history"),
+            Self::HistoryCompaction => write!(f, "ends/compaction"),
             Self::FirstBacklog => write!(f, "ends/first"),
             Self::Schema(id) => write!(f, "schema/{id}"),
             Self::TopicSchema(id, topic) => write!(f, "schema/{id}@{topic:016x}"),
@@ -397,6 +419,7 @@ impl fmt::Display for ObjectKey {
             Self::DerivedSegment(partition, first) => {
                 write!(f, "{}{first:020}", ObjectPrefix::DerivedSegments(*partition).path())
             }
+            Self::Bundle(source, id) => write!(f, "{}{:020}", ObjectPrefix::lane(*source, id.lane).path(), id.number),
             Self::LookupBlock(source, id) => write!(f, "lookups/{source}/{:016x}", id.0),
             Self::FillIndex(source, index) => write!(f, "lookups/{source}/fill-{:020}", index.0),
             Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
@@ -430,6 +453,23 @@ impl ObjectPrefix {
     #[must_use]
     pub fn history_partition(source: &str, day: UtcDay, partition: u32) -> Self {
         Self::Path(format!("history/source={source}/day={day}/{partition:05}-"))
+    }
+
+    /// The segments and the bundles of a derived source.
+    #[must_use]
+    pub fn derived_logs(source: SourceId) -> Self {
+        Self::Path(format!("derived/{:05}/", source.0))
+    }
+
+    /// The bundles of a derived source, in all lanes.
+    #[must_use]
+    pub fn bundles(source: SourceId) -> Self {
+        Self::Path(format!("derived/{:05}/bundles/", source.0))
+    }
+
+    #[must_use]
+    pub fn lane(source: SourceId, lane: LaneId) -> Self {
+        Self::Path(format!("{}{:010}/", Self::bundles(source).path(), lane.0))
     }
 
     #[must_use]
@@ -526,6 +566,11 @@ mod tests {
             any::<(u32, u64)>()
                 .prop_map(|(n, block)| (ObjectKey::ReplayMarks(PartitionId(n), block), ObjectPrefix::ReplayMarks)),
             any::<u32>().prop_map(|n| (ObjectKey::NodeErasure(NodeId(n)), ObjectPrefix::All)),
+            any::<(u16, u32, u64)>().prop_map(|(source, lane, number)| {
+                let key = ObjectKey::Bundle(SourceId(source), BundleId { lane: LaneId(lane), number });
+                (key, ObjectPrefix::bundles(SourceId(source)))
+            }),
+            Just((ObjectKey::HistoryCompaction, ObjectPrefix::All)),
             ranges().prop_map(|range| (ObjectKey::Manifest(range), ObjectPrefix::Manifests)),
             (ranges(), any::<u64>())
                 .prop_map(|(range, n)| (ObjectKey::Part(range, ObjectKey::part_name(Nonce(n))), ObjectPrefix::Parts)),

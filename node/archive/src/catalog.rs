@@ -163,8 +163,7 @@ impl SourceHistory {
         match (starts.get(&self.name, number), bookmark, served) {
             // The partition has begun, but its start is not recorded. Assume the widest bounds.
             (None, Some(bookmark), Some(plan)) => {
-                let HistoryFileStart { from, day } = bookmark.start();
-                let next = HistoryFileName { source: self.name.clone(), day, partition: number, from };
+                let next = HistoryFileName::original(&self.name, number, bookmark.start());
                 starts::unrecorded_replays(&*self.store, plan, &next).await
             }
             _ => Ok(starts.replayed(&self.name, number)),

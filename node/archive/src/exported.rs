@@ -14,7 +14,9 @@ use featuregrid_actors::backfill::LackingEvents;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_files::input::list_files;
 use featuregrid_protocol::control::PartitionStart;
-use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryLink, HistoryStarts};
+use featuregrid_protocol::history::{
+    HistoryCoverage, HistoryFileMetadata, HistoryFileName, HistoryLink, HistoryStarts,
+};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -161,8 +163,7 @@ fn earliest_after(max: Timestamp, lateness: Span) -> Timestamp {
 
 /// The partition of a file that is named like one of a history, in whatever folder it lies.
 fn partition_of(path: &Path) -> Option<u32> {
-    let (partition, from) = path.file_name()?.to_str()?.strip_suffix(".parquet")?.split_once('-')?;
-    from.parse::<Offset>().ok().and(partition.parse().ok())
+    HistoryFileName::parse_file(path.file_name()?.to_str()?).map(|(partition, ..)| partition)
 }
 
 /// `None` if another tool has written the file.

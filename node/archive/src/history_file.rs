@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::PastError;
 use crate::checksums::{check_file, check_footer};
+use crate::merged_file::{MergedFile, find_merged, original_footers};
 use featuregrid_files::event_files::{EventFeed, EventFile, InputPiece, RecordBlock, SharedSchemas};
 use featuregrid_files::input::{InputFile, TableNotation};
 use featuregrid_files::stored::DamagedObject;
@@ -47,16 +48,40 @@ impl ListedHistoryFile {
     }
 
     pub async fn fetch(&self, store: &dyn ObjectStore) -> Result<CheckedHistoryFile, PastError> {
-        self.check_found(store, get(store, &self.key(), None).await?)
+        match get(store, &self.key(), None).await? {
+            Some(object) => self.check_object(store, object),
+            None => self.recover(store, &mut None).await,
+        }
     }
 
-    /// Like [`Self::fetch`], for a caller that has requested the object.
-    pub fn check_found(
+    /// Takes a file that is gone from the merged file that has replaced it. `known` keeps that one for the next call.
+    pub(crate) async fn recover(
         &self,
         store: &dyn ObjectStore,
-        found: Option<StoredObject>,
+        known: &mut Option<MergedFile>,
     ) -> Result<CheckedHistoryFile, PastError> {
-        let object = found.ok_or_else(|| gone(store, self.key()))?;
+        let unreadable = |merged: &HistoryFileName, error: anyhow::Error| {
+            let remedy = "restore it from a copy of the object store";
+            DamagedObject::new(store, ObjectKey::History(merged.clone()), format!("cannot be read: {error:#}"), remedy)
+        };
+        let merged = match known.take().filter(|merged| merged.name.replaces(&self.name)) {
+            Some(merged) => merged,
+            None => {
+                let listed = find_merged(store, &self.name).await?.ok_or_else(|| gone(store, self.key()))?;
+                let object = get(store, &listed.key(), None).await?.ok_or_else(|| gone(store, listed.key()))?;
+                let file = listed.check_object(store, object)?;
+                MergedFile::open(listed.name.clone(), file).map_err(|error| unreadable(&listed.name, error))?
+            }
+        };
+        let merged = known.insert(merged);
+        Ok(merged.extract(&self.name).map_err(|error| unreadable(&merged.name, error))?)
+    }
+
+    pub(crate) fn check_object(
+        &self,
+        store: &dyn ObjectStore,
+        object: StoredObject,
+    ) -> Result<CheckedHistoryFile, PastError> {
         self.check(store, Bytes::from_owner(object.bytes))
     }
 
@@ -70,16 +95,38 @@ impl ListedHistoryFile {
         Ok(CheckedHistoryFile { location: format!("{}/{key}", store.location()), content, footer })
     }
 
-    /// Reads the footer from the end of the file. Falls back to the whole file if the footer is longer, or if an
-    /// erasure has changed the file's size.
     pub async fn footer(&self, store: &dyn ObjectStore) -> Result<HistoryFileMetadata, PastError> {
+        Ok(self.tail(store).await?.0)
+    }
+
+    /// The originals of a merged file with their footers, oldest first. Any other file is its own original.
+    pub(crate) async fn originals(
+        &self,
+        store: &dyn ObjectStore,
+    ) -> Result<Vec<(Self, HistoryFileMetadata)>, PastError> {
+        let (footer, tail) = self.tail(store).await?;
+        let Some(footers) = self.name.last_original.and_then(|_| original_footers(&tail)) else {
+            return Ok(vec![(self.clone(), footer)]);
+        };
+        let bytes = self.bytes / footers.len().max(1) as u64;
+        let name = |footer: &HistoryFileMetadata| {
+            HistoryFileName::original(&self.name.source, self.name.partition, footer.from.start())
+        };
+        Ok(footers.into_iter().map(|footer| (Self { name: name(&footer), bytes }, footer)).collect())
+    }
+
+    /// Reads the end of the file. Falls back to the whole file if the footer is longer, or if an erasure has changed the
+    /// file's size.
+    async fn tail(&self, store: &dyn ObjectStore) -> Result<(HistoryFileMetadata, Bytes), PastError> {
         if self.bytes > TAIL_BYTES
-            && let Some(tail) = get(store, &self.key(), Some(self.bytes - TAIL_BYTES..self.bytes)).await?
-            && let Ok(footer) = check_footer(&Bytes::from_owner(tail.bytes)).and_then(|footer| self.check_name(footer))
+            && let Some(found) = get(store, &self.key(), Some(self.bytes - TAIL_BYTES..self.bytes)).await?
+            && let tail = Bytes::from_owner(found.bytes)
+            && let Ok(footer) = check_footer(&tail).and_then(|footer| self.check_name(footer))
         {
-            return Ok(footer);
+            return Ok((footer, tail));
         }
-        Ok(self.fetch(store).await?.footer)
+        let file = self.fetch(store).await?;
+        Ok((file.footer, file.content))
     }
 
     /// Checks that the footer has the same day and first offset as the file's name.
@@ -98,6 +145,12 @@ pub(crate) fn gone(store: &dyn ObjectStore, object: impl ToString) -> DamagedObj
 }
 
 impl CheckedHistoryFile {
+    /// The footers of the originals of a merged file, oldest first. Any other file is its own original.
+    #[must_use]
+    pub fn original_footers(&self) -> Vec<HistoryFileMetadata> {
+        original_footers(&self.content).unwrap_or_else(|| vec![self.footer])
+    }
+
     /// Like [`Self::send`], but calls `read` for each block. The caller must load the schemas of the records itself.
     pub fn for_each_block(
         self,

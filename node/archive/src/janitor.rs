@@ -2,8 +2,9 @@
 //!
 //! `retention` assigns a rule to every kind of object. A sweep keeps no state between its rounds: it decides from the
 //! store and the control log alone, so it survives restarts and changes of the coordinator, and two nodes may overlap.
-//! `history`, `segments`, `replaced`, `purged` and `expired` contain the sweeps.
+//! `history`, `segments`, `bundles`, `replaced`, `purged` and `expired` contain the sweeps.
 
+mod bundles;
 mod expired;
 mod history;
 mod purged;

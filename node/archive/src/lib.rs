@@ -11,6 +11,7 @@
 //! | [`janitor`] | the retention rule of every kind of object, and the sweeps that delete by these rules |
 //! | [`segments`] | the log of a table, or of a partition of a derived source |
 //! | `history_file`, [`checksums`], [`history_format`] | one history file |
+//! | [`compaction`], [`merged_file`] | merges the history files of closed days |
 //! | [`exported`] | the gaps of a history whose files are imported |
 //! | `fill` | the lookups that were computed for past events |
 //! | `offline` | blocking access for commands that run without a node |
@@ -21,12 +22,14 @@
 
 pub mod catalog;
 pub mod checksums;
+pub mod compaction;
 mod error;
 pub mod exported;
 mod fill;
 mod history_file;
 pub mod history_format;
 pub mod janitor;
+pub mod merged_file;
 mod offline;
 pub mod reader;
 pub mod segments;

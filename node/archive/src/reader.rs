@@ -1,9 +1,10 @@
 //! Prefetches stored files for backfills, training sets, erasures and verification.
 //!
-//! [`ReadAhead`] fetches any sequence of objects. `history` reads offsets of a partition with it, and `import` opens
-//! the files of an import.
+//! [`ReadAhead`] fetches any sequence of objects. `history_files` checks history files with it, `history` reads offsets
+//! of a partition, and `import` opens the files of an import.
 
 mod history;
+mod history_files;
 mod import;
 
 use std::collections::VecDeque;
@@ -19,6 +20,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 pub use self::history::{HistoryPiece, HistoryScan, ScanLength};
+pub use self::history_files::HistoryFiles;
 pub use self::import::{ListedImportFile, open_import, open_import_from};
 use crate::ListedHistoryFile;
 use crate::catalog::REQUESTS_MAX;

@@ -7,24 +7,36 @@
 //!
 //! The node lists the names occasionally. In between, it discovers new segments by requesting the name at which the
 //! last known segment ends.
+//!
+//! From format level 5 on, a derived log continues in the `bundles` of its source. Its *single* segments, which are
+//! objects of their own, then end with an empty one that *closes* them.
+
+mod bundles;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_object_store::bulk::try_list_page;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
+use featuregrid_object_store::write::create;
 use featuregrid_protocol::codec::CodecError;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableRecord, TableSegment};
 use futures_util::future::{join, join_all};
 use parking_lot::{Condvar, Mutex, RwLock};
+use tokio::sync::watch;
+
+pub(crate) use self::bundles::bundle_id;
+pub use self::bundles::{AppendedBundle, EncodedSegment, SourceBundles};
 
 /// How often the segments are listed. Far below the age at which they are deleted, so that a node never waits for a
 /// deleted segment.
@@ -42,7 +54,10 @@ pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
 #[derive(Debug)]
 pub struct SegmentLog {
     pub partition: PartitionId,
-    is_derived: bool,
+    /// Only a derived log has them.
+    bundles: Option<Arc<SourceBundles>>,
+    /// The end of a table log that another node has announced.
+    pub announced: watch::Sender<Offset>,
     /// The end offset of the parent partition. Only used for derived logs.
     pub expected_end: AtomicU64,
     /// Set by a reader that has reached the known end. While the log is behind, the polling task then looks for new
@@ -60,6 +75,8 @@ struct KnownSegments {
     /// The first offset of each segment.
     names: BTreeSet<Offset>,
     last: SegmentHead,
+    /// Whether `last` is the empty segment after which the log continues in bundles.
+    is_closed: bool,
     /// The newest small segments, which a reader is about to ask for.
     recent: BTreeMap<Offset, Arc<[u8]>>,
     /// The time of the last complete listing, if any.
@@ -80,14 +97,15 @@ impl SegmentLog {
 
     /// Like [`Self::new`], for a partition of a derived source.
     #[must_use]
-    pub fn derived(store: Arc<dyn ObjectStore>, partition: PartitionId) -> Self {
-        Self { is_derived: true, ..Self::empty(store, partition) }
+    pub fn derived(bundles: &Arc<SourceBundles>, partition: PartitionId) -> Self {
+        Self { bundles: Some(Arc::clone(bundles)), ..Self::empty(Arc::clone(bundles.store()), partition) }
     }
 
     fn empty(store: Arc<dyn ObjectStore>, partition: PartitionId) -> Self {
         Self {
             partition,
-            is_derived: false,
+            bundles: None,
+            announced: watch::Sender::default(),
             expected_end: AtomicU64::new(0),
             is_awaited: AtomicBool::new(false),
             store,
@@ -97,10 +115,10 @@ impl SegmentLog {
         }
     }
 
-    /// The name of the segment that begins at this offset.
+    /// The name of the single segment that begins at this offset.
     #[must_use]
     pub fn key(&self, first: Offset) -> ObjectKey {
-        if self.is_derived {
+        if self.bundles.is_some() {
             ObjectKey::DerivedSegment(self.partition, first)
         } else {
             ObjectKey::Segment(self.partition.source(), first)
@@ -109,7 +127,7 @@ impl SegmentLog {
 
     #[must_use]
     pub fn prefix(&self) -> ObjectPrefix {
-        if self.is_derived {
+        if self.bundles.is_some() {
             ObjectPrefix::DerivedSegments(self.partition)
         } else {
             ObjectPrefix::Segments(self.partition.source())
@@ -118,7 +136,7 @@ impl SegmentLog {
 
     /// Caches a small stored segment of a derived log, which saves its reader a request.
     pub fn remember(&self, first: Offset, encoded: &Arc<[u8]>) {
-        if self.is_derived && (encoded.len() as u64) < SegmentHead::USUAL_BYTES {
+        if self.bundles.is_some() && (encoded.len() as u64) < SegmentHead::USUAL_BYTES {
             let recent = &mut self.known.lock().recent;
             recent.insert(first, Arc::clone(encoded));
             if recent.len() > RECENT_SEGMENTS {
@@ -147,18 +165,95 @@ impl SegmentLog {
         self.catch_up().await.map(|()| self.last())
     }
 
+    /// Reads the segments of a table log that another node has announced.
+    pub async fn follow_announced(&self) -> Result<(), LogError> {
+        let end = *self.announced.borrow();
+        self.follow_singles(end).await
+    }
+
     async fn catch_up(&self) -> Result<(), LogError> {
-        if self.known.lock().listed_at.is_none_or(|at| at.elapsed() >= LISTING_INTERVAL) {
+        let Some(bundles) = &self.bundles else { return self.follow_singles(Offset::MAX).await };
+        // The bounds are known when the single segments are listed, so the bundles are listed first.
+        bundles.list_if_due().await?;
+        self.follow_singles(Offset::MAX).await?;
+
+        let partition = self.partition.number();
+        let may_be_bundled =
+            self.singles_end() == 0 || self.are_singles_closed() || bundles.of_last(partition, |_| ()).is_some();
+        if may_be_bundled { bundles.follow_partition(partition).await } else { Ok(()) }
+    }
+
+    /// Looks for new single segments, until the log reaches `until`.
+    async fn follow_singles(&self, until: Offset) -> Result<(), LogError> {
+        let can_change = !self.are_singles_closed() || self.known.lock().names.len() > 1;
+        if can_change && self.known.lock().listed_at.is_none_or(|at| at.elapsed() >= LISTING_INTERVAL) {
             self.list().await?;
         }
 
-        loop {
-            let end = self.known.lock().last.end;
-            match self.head(end).await? {
-                Some(head) => self.add(head),
-                None => return Ok(()),
+        while self.singles_end() < until && !self.are_singles_closed() {
+            let Some(head) = self.head(self.singles_end()).await? else { break };
+            self.add(head);
+        }
+        Ok(())
+    }
+
+    fn singles_end(&self) -> Offset {
+        self.known.lock().last.end
+    }
+
+    /// Whether the log can get no further single segment.
+    fn are_singles_closed(&self) -> bool {
+        let is_always_bundled = self.bundles.as_ref().is_some_and(|it| it.is_always_bundled.load(Ordering::Relaxed));
+        let known = self.known.lock();
+        known.is_closed || (is_always_bundled && known.listed_at.is_some() && known.names.is_empty())
+    }
+
+    /// Prepares a derived log for a bundled segment that begins at `first`. Before the log's first such segment, this
+    /// takes the name of the next single one, which a delayed write could otherwise still create. Returns false if the
+    /// single segments do not end at `first`.
+    pub async fn close(&self, first: Offset, timeout: Duration) -> Result<bool, ClassifiedError> {
+        if self.of_last_bundled(|_| ()).is_some() {
+            return Ok(true);
+        }
+        if !self.are_singles_closed() && self.singles_end() == first {
+            let head = SegmentHead { first, end: first, ..self.known.lock().last.clone() };
+            let closing = TableSegment { head, ..TableSegment::default() };
+            let body = closing.encode(FormatLevel::BUNDLED_SEGMENTS).map_err(ClassifiedError::internal)?;
+            match create(&*self.store, &self.key(first), body.into(), timeout).await? {
+                WriteVerdict::Done { .. } => self.add(closing.head),
+                WriteVerdict::Lost { .. } => self.follow_singles(Offset::MAX).await?,
             }
         }
+        Ok(self.are_singles_closed() && self.singles_end() == first)
+    }
+
+    /// When the lane in which a derived log continues was last polled or seen to grow.
+    pub fn lane_checked_at(&self) -> Option<Instant> {
+        self.bundles.as_ref().filter(|_| self.are_singles_closed())?.checked_at(self.partition.number())
+    }
+
+    fn of_last_bundled<T>(&self, read: impl FnOnce(&SegmentHead) -> T) -> Option<T> {
+        self.bundles.as_ref()?.of_last(self.partition.number(), read)
+    }
+
+    /// The bundles, if they have the segment with this offset or would have it.
+    fn bundles_at(&self, offset: Offset) -> Option<&SourceBundles> {
+        let is_bundled = self.are_singles_closed() || self.of_last_bundled(|_| ()).is_some();
+        self.bundles.as_deref().filter(|_| is_bundled && offset >= self.singles_end())
+    }
+
+    /// Like [`Self::segments_from`]; `None` if the offset is in a single segment.
+    async fn bundled_segments(&self, offset: Offset, more: usize) -> Result<Option<Vec<TableSegment>>, LogError> {
+        // A notice of the first bundle can arrive before this node knows the last single segments.
+        if self.bundles_at(offset).is_some() && !self.are_singles_closed() {
+            self.follow_singles(offset + 1).await?;
+        }
+        let Some(bundles) = self.bundles_at(offset) else { return Ok(None) };
+
+        let segments = bundles.segments_from(self.partition.number(), offset, more).await;
+        let damage = segments.as_ref().err().filter(|error| matches!(error, LogError::DamagedSegment { .. }));
+        self.known.lock().damage = damage.map(ClassifiedError::damaged);
+        segments.map(Some)
     }
 
     async fn list(&self) -> Result<(), LogError> {
@@ -193,6 +288,7 @@ impl SegmentLog {
     pub fn add(&self, head: SegmentHead) {
         let mut known = self.known.lock();
         known.names.insert(head.first);
+        known.is_closed |= head.first == head.end;
 
         // A segment can be added twice: by a poll of the store, and by the local loader that wrote it. Below format
         // level 4, only the loader's head has the ledger (the record of loads and files), so that head wins.
@@ -206,16 +302,16 @@ impl SegmentLog {
     }
 
     pub fn last(&self) -> SegmentHead {
-        self.known.lock().last.clone()
+        self.of_last(SegmentHead::clone)
     }
 
     /// Reads a part of the last head, without copying the rest.
-    pub fn of_last<T>(&self, read: impl FnOnce(&SegmentHead) -> T) -> T {
-        read(&self.known.lock().last)
+    pub fn of_last<T>(&self, mut read: impl FnMut(&SegmentHead) -> T) -> T {
+        self.of_last_bundled(&mut read).unwrap_or_else(|| read(&self.known.lock().last))
     }
 
     pub fn end(&self) -> Offset {
-        self.known.lock().last.end
+        self.of_last(|head| head.end)
     }
 
     /// The last load, if it was *staged* for the control log entry `index`: made in advance, for definitions that are
@@ -226,29 +322,45 @@ impl SegmentLog {
 
     /// The bounds as they were last seen, also while the store does not answer.
     pub fn known_bounds(&self) -> Option<PartitionBounds> {
-        self.known.lock().bounds()
+        let oldest_single = {
+            let known = self.known.lock();
+            known.listed_at?;
+            known.names.first().copied().unwrap_or(0)
+        };
+        let deleted_until = self.bundles.as_ref().map_or(0, |bundles| bundles.deleted_until(self.partition.number()));
+        Some(PartitionBounds { earliest: oldest_single.max(deleted_until), end: self.end() })
     }
 
     /// Like [`Self::known_bounds`], but blocks until the first listing.
     pub fn bounds(&self) -> Result<PartitionBounds, LogError> {
         let mut known = self.known.lock();
         let began = Instant::now();
+        let bundle_pages = || self.bundles.as_ref().map(|bundles| bundles.listed_pages.load(Ordering::Relaxed));
         while known.listed_at.is_none() {
-            let has_stalled = self.listed.wait_for(&mut known, LISTING_STALL_TIMEOUT).timed_out();
+            let pages_before = bundle_pages();
+            let has_timed_out = self.listed.wait_for(&mut known, LISTING_STALL_TIMEOUT).timed_out();
+            let has_stalled = has_timed_out && bundle_pages() == pages_before;
             let keeps_failing = known.failure.is_some() && began.elapsed() >= LISTING_STALL_TIMEOUT;
             if has_stalled || keeps_failing {
                 break;
             }
         }
 
-        known.bounds().ok_or_else(|| {
-            self.unavailable(known.failure.as_ref().map_or_else(|| "no answer".to_owned(), ToString::to_string))
-        })
+        let why = known.failure.as_ref().map(ToString::to_string);
+        drop(known);
+        self.known_bounds().ok_or_else(|| unavailable(&*self.store, &self.prefix(), why))
     }
 
     /// Fetches the segment that contains `offset`, which must be below the known end. Returns `None` if the segment was
     /// deleted.
     pub async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
+        match self.bundled_segments(offset, 0).await? {
+            Some(mut segments) => Ok(segments.pop()),
+            None => self.single_segment_with(offset).await,
+        }
+    }
+
+    async fn single_segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
         let Some(first) = self.known.lock().names.range(..=offset).next_back().copied() else { return Ok(None) };
         let key = self.key(first);
         let mut bytes = self.known.lock().recent.remove(&first);
@@ -261,7 +373,7 @@ impl SegmentLog {
             return Ok(None);
         };
 
-        let decoded = TableSegment::decode(&bytes).map_err(|error| self.damaged(&key, &error));
+        let decoded = TableSegment::decode(&bytes).map_err(|error| damaged(&*self.store, &key, &error));
         self.known.lock().damage = decoded.as_ref().err().map(ClassifiedError::damaged);
         let segment = decoded?;
         Ok((offset < segment.head.end).then_some(segment))
@@ -270,9 +382,12 @@ impl SegmentLog {
     /// Like [`Self::segment_with`], followed by the next segments as far as they are small. A reader that fetched one
     /// segment at a time would fall behind a loader that writes five a second for each partition.
     pub async fn segments_from(&self, offset: Offset) -> Result<Vec<TableSegment>, LogError> {
+        if let Some(segments) = self.bundled_segments(offset, PREFETCHED_SEGMENTS_MAX).await? {
+            return Ok(segments);
+        }
         let starts = self.known.lock().prefetchable_after(offset);
         let prefetch = join_all(starts.into_iter().map(|first| self.small_segment(first)));
-        let (needed, following) = join(self.segment_with(offset), prefetch).await;
+        let (needed, following) = join(self.single_segment_with(offset), prefetch).await;
 
         let mut segments = Vec::from_iter(needed?);
         // Segments are compressed, so even a small one may be full.
@@ -306,8 +421,9 @@ impl SegmentLog {
 
     /// Where the log continues after the lost segment with this offset.
     pub fn segment_after(&self, offset: Offset) -> Offset {
-        let known = self.known.lock();
-        known.names.range(offset + 1..).next().copied().unwrap_or(known.last.end)
+        let single = self.known.lock().names.range(offset + 1..).next().copied();
+        let bundled = || self.bundles.as_ref()?.segment_after(self.partition.number(), offset);
+        single.or_else(bundled).unwrap_or_else(|| self.end())
     }
 
     /// What keeps this node from reading the log: a damaged segment, or an outage of the store.
@@ -335,10 +451,11 @@ impl SegmentLog {
     /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is the name of
     /// the table or of its log.
     pub fn lost_segment(&self, name: &str, wanted: Offset, earliest: Offset) -> LogError {
+        let bundle = self.bundles_at(wanted).map(|bundles| bundles.lost_key(self.partition.number(), wanted));
         LogError::LostSegment {
             table: name.trim_start_matches("table:").to_owned(),
             partition: self.partition,
-            object: format!("{}/{}", self.store.location(), self.key(wanted)),
+            object: format!("{}/{}", self.store.location(), bundle.unwrap_or_else(|| self.key(wanted))),
             wanted,
             earliest,
         }
@@ -356,24 +473,29 @@ impl SegmentLog {
         let Some(first_bytes) = first_bytes else { return Ok(None) };
 
         self.remember(first, &first_bytes.bytes);
-        SegmentHead::decode(&first_bytes.bytes).map(Some).map_err(|error| self.damaged(&key, &error))
+        SegmentHead::decode(&first_bytes.bytes).map(Some).map_err(|error| damaged(&*self.store, &key, &error))
     }
 
     fn outage(&self) -> LogError {
-        self.unavailable(self.store.last_failure().unwrap_or_else(|| "no answer".to_owned()))
-    }
-
-    fn unavailable(&self, why: String) -> LogError {
-        let what = format!("{}/{}", self.store.location(), self.prefix().path());
-        LogError::Unavailable { what, why, help: "check the object store" }
-    }
-
-    pub fn damaged(&self, key: &ObjectKey, error: &CodecError) -> LogError {
-        LogError::DamagedSegment { object: format!("{}/{key}", self.store.location()), why: error.to_string() }
+        outage(&*self.store, &self.prefix())
     }
 }
 
-/// The partition and the first offset of a segment; `None` for another kind of object.
+fn outage(store: &dyn ObjectStore, prefix: &ObjectPrefix) -> LogError {
+    unavailable(store, prefix, store.last_failure())
+}
+
+fn unavailable(store: &dyn ObjectStore, prefix: &ObjectPrefix, why: Option<String>) -> LogError {
+    let what = format!("{}/{}", store.location(), prefix.path());
+    LogError::Unavailable { what, why: why.unwrap_or_else(|| "no answer".to_owned()), help: "check the object store" }
+}
+
+/// The error for a segment or a bundle that does not decode.
+pub fn damaged(store: &dyn ObjectStore, key: &ObjectKey, error: &CodecError) -> LogError {
+    LogError::DamagedSegment { object: format!("{}/{key}", store.location()), why: error.to_string() }
+}
+
+/// The partition and the first offset of a single segment; `None` for another kind of object.
 #[must_use]
 pub fn segment_start(key: &ObjectKey) -> Option<(PartitionId, Offset)> {
     match *key {
@@ -386,15 +508,10 @@ pub fn segment_start(key: &ObjectKey) -> Option<(PartitionId, Offset)> {
 impl KnownSegments {
     /// The first offsets of the segments to prefetch for a reader at `offset`. Each segment ends where the next starts.
     fn prefetchable_after(&self, offset: Offset) -> Vec<Offset> {
-        let starts = self.names.range(offset + 1..).copied();
+        let starts = self.names.range(offset + 1..).copied().filter(|first| *first < self.last.end);
         let ends = starts.clone().skip(1).chain([self.last.end]);
         let near = starts.zip(ends).take_while(|(_, end)| *end <= offset + PREFETCHED_OFFSETS_MAX);
         near.map(|(first, _)| first).take(PREFETCHED_SEGMENTS_MAX).collect()
-    }
-
-    fn bounds(&self) -> Option<PartitionBounds> {
-        self.listed_at
-            .map(|_| PartitionBounds { earliest: self.names.first().copied().unwrap_or(0), end: self.last.end })
     }
 }
 
@@ -403,8 +520,6 @@ mod tests {
     use featuregrid_actors::ports::{ListOutcome, StoreReply, StoreRequest};
     use featuregrid_object_store::memory::MemoryStore;
     use featuregrid_object_store::object::BoxFuture;
-    use featuregrid_object_store::write::create;
-    use featuregrid_protocol::format_level::FormatLevel;
 
     use super::*;
 

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use tokio::runtime::Handle;
 
 use crate::catalog::{PartitionHistory, SourceHistory};
-use crate::reader::{ListedImportFile, ReadAhead, open_import};
+use crate::reader::{HistoryFiles, ListedImportFile, ReadAhead, open_import};
 use crate::{PastError, StoredFills};
 use featuregrid_files::import::damaged_imports;
 use featuregrid_files::stored::DamagedObject;
@@ -95,7 +95,6 @@ impl PastCheck<'_> {
     /// Checks the files of a partition, and the gaps between them. The files before the offset `from` have passed an
     /// earlier verification.
     async fn history(&mut self, history: &PartitionHistory, from: Offset) -> Result<(), StoreTimeoutError> {
-        let store = &**self.store;
         // Start one offset early, to include the last verified file.
         let mut listing = history.files(from.saturating_sub(1)..Offset::MAX).await?.peekable();
         let last_verified = listing.next_if(|file| file.name.from < from);
@@ -110,9 +109,9 @@ impl PastCheck<'_> {
         let to_read_again = if skips_last_verified { None } else { last_verified };
         let mut previous = if skips_last_verified { PreviousFile::Unread } else { PreviousFile::Absent };
 
-        let mut files = ReadAhead::new(self.store, &Handle::current(), to_read_again.into_iter().chain(listing));
-        while let Some((listed, fetched)) = files.fetch_next().await {
-            match self.note("history", listed.check_found(store, fetched?))? {
+        let mut files = HistoryFiles::new(self.store, &Handle::current(), to_read_again.into_iter().chain(listing));
+        while let Some(fetched) = files.fetch_next().await {
+            match self.note("history", fetched)? {
                 Some(file) => {
                     self.check_gap(history, previous, Some(&file.footer.from));
                     previous = PreviousFile::EndsAt(file.footer.to);

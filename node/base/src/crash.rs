@@ -42,6 +42,10 @@ pub enum CrashPoint {
     /// The loader of a derived source has made the lookups of a segment, and has not appended it.
     BeforeDerivedSegment,
     AfterDerivedSegment,
+    /// The name of a merged history file is recorded, and the file is not written yet.
+    BeforeMergedFile,
+    /// A merged history file is written, and its originals are not deleted yet.
+    AfterMergedFile,
     /// A fill has stored its blocks, but not their index.
     InFill,
     /// The entry of an erasure is written, but its decision is not.
@@ -57,7 +61,7 @@ pub enum CrashPoint {
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::InUpload,
         Self::UploadToCas,
         Self::CasToCommit,
@@ -72,6 +76,8 @@ impl CrashPoint {
         Self::InComparison,
         Self::BeforeDerivedSegment,
         Self::AfterDerivedSegment,
+        Self::BeforeMergedFile,
+        Self::AfterMergedFile,
         Self::InFill,
         Self::BeforeErasureDecision,
         Self::AfterErasureDecision,
@@ -98,6 +104,8 @@ impl CrashPoint {
             Self::InComparison => "in_comparison",
             Self::BeforeDerivedSegment => "before_derived_segment",
             Self::AfterDerivedSegment => "after_derived_segment",
+            Self::BeforeMergedFile => "before_merged_file",
+            Self::AfterMergedFile => "after_merged_file",
             Self::InFill => "in_fill",
             Self::InReplay => "in_replay",
             Self::BeforeErasureDecision => "before_erasure_decision",

@@ -8,7 +8,7 @@
 //! Records are stored in three kinds of objects:
 //!
 //! - History files.
-//! - *Segments* of the logs of tables and derived sources.
+//! - *Segments* of the logs of tables and derived sources, and *bundles* of several segments.
 //! - Files of *imports*, which are past events that a user has uploaded. The imported rows form a partition of their
 //!   own. The object key of such a file ends with `Some(first row)`, and that of the import's index with `None`.
 //!
@@ -27,7 +27,7 @@ use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_archive::{ListedHistoryFile, checksums};
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_protocol::codec;
-use featuregrid_protocol::derived::RecordSequence;
+use featuregrid_protocol::derived::{BundleHead, RecordSequence};
 use featuregrid_protocol::erasure::rewritten;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::HistoryFileName;
@@ -186,6 +186,7 @@ impl<'a> ObjectExaminer<'a> {
                 .is_some_and(|source| self.concerns_own_or_derived(PartitionId::import(source), *first)),
             ObjectKey::Segment(source, first) => self.is_concerned(PartitionId::of_table(*source), *first),
             ObjectKey::DerivedSegment(partition, first) => self.is_concerned(*partition, *first),
+            ObjectKey::Bundle(source, _) => self.concerned.contains(source),
             ObjectKey::SinkFile(name, path) => path.ends_with(".parquet") && self.sink(name).is_some(),
             ObjectKey::SinkDeadLetters(name, _) => self.sink(name).is_some(),
             ObjectKey::LookupBlock(..) | ObjectKey::Health(..) | ObjectKey::HealthReference => self.search.is_some(),
@@ -201,6 +202,7 @@ impl<'a> ObjectExaminer<'a> {
             (ObjectKey::Import(source, id, Some(first)), _) => self.import_file(object, source, *id, *first, &content),
             (ObjectKey::Segment(source, first), _) => self.segment(PartitionId::of_table(*source), *first, &content),
             (ObjectKey::DerivedSegment(partition, first), _) => self.segment(*partition, *first, &content),
+            (ObjectKey::Bundle(source, _), _) => self.bundle(*source, &content),
             (ObjectKey::SinkFile(name, _), _) if let Some(sink) = self.sink(name) => sink.file(content),
             (ObjectKey::SinkDeadLetters(name, _), _) if let Some(sink) = self.sink(name) => sink.dead_letters(&content),
             (ObjectKey::LookupBlock(name, id), Some(search)) => {
@@ -333,6 +335,30 @@ impl<'a> ObjectExaminer<'a> {
         })
     }
 
+    fn bundle(&mut self, source: SourceId, content: &[u8]) -> anyhow::Result<ObjectReport> {
+        let BundleHead { index, segments } = BundleHead::decode(content)?;
+        let mut all = ObjectReport::default();
+        let mut stored = BTreeMap::new();
+        let mut replaced = BTreeMap::new();
+        for segment in segments {
+            let encoded = segment.within(content)?;
+            stored.insert(segment.partition, encoded);
+            let partition = PartitionId::of(source, segment.partition).context("it has an impossible partition")?;
+            if self.is_concerned(partition, segment.offsets.start) {
+                let report = self.segment(partition, segment.offsets.start, encoded)?;
+                all.found += report.found;
+                all.mentions += report.mentions;
+                replaced.extend(report.replacement.map(|replacement| (segment.partition, replacement)));
+            }
+        }
+
+        if !replaced.is_empty() {
+            let segment_of = |partition| replaced.get(&partition).map_or(stored[&partition], Vec::as_slice);
+            all.replacement = Some(index.encode(segment_of)?);
+        }
+        Ok(all)
+    }
+
     fn import_file(
         &mut self,
         object: &ListedObject,
@@ -434,6 +460,9 @@ pub fn is_valid_replacement(key: &ObjectKey, content: &Arc<[u8]>) -> bool {
         ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first) => {
             TableSegment::decode(&content).is_ok_and(|segment| segment.head.first == *first)
         }
+        ObjectKey::Bundle(..) => BundleHead::decode(&content).is_ok_and(|head| {
+            head.segments.iter().all(|segment| segment.within(&content).and_then(TableSegment::decode).is_ok())
+        }),
         ObjectKey::SinkFile(..) => {
             StoredParquet::open(content).and_then(|file| file.batches()?.try_for_each(|batch| batch.map(drop))).is_ok()
         }

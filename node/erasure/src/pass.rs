@@ -14,14 +14,16 @@ use featuregrid_actors::ports::{ListedObject, ObjectEtag, ObjectKey, ObjectPrefi
 use featuregrid_archive::PastError;
 use featuregrid_archive::catalog::LISTINGS_MAX;
 use featuregrid_archive::catalog::folders::{DATED, day_folders, list_folders, undated_folders};
+use featuregrid_archive::merged_file::find_merged;
 use featuregrid_archive::reader::{ReadAhead, is_full_batch};
 use featuregrid_base::clock;
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_files::stored::DamagedObject;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::list;
+use featuregrid_object_store::read::{get, list};
 use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::history::HistoryFileName;
 use featuregrid_protocol::plan::Plan;
 use futures_util::future::try_join_all;
 use tokio::runtime::Handle;
@@ -86,6 +88,7 @@ impl ObjectPass<'_> {
             examined: 0,
             next_checkpoint: CHECKPOINT_OBJECTS_MIN,
             findings: ErasureFindings::default(),
+            last_merged: None,
         };
         pass.run().map_err(PastError::of)?;
         Ok(pass.findings)
@@ -103,6 +106,8 @@ struct RunningPass<'a> {
     examined: u64,
     next_checkpoint: u64,
     findings: ErasureFindings,
+    /// The last merged file that was visited in place of its originals.
+    last_merged: Option<HistoryFileName>,
 }
 
 struct PendingWrite {
@@ -176,8 +181,9 @@ impl RunningPass<'_> {
 
         for (object, found) in ReadAhead::new(self.objects, self.store.runtime, needed.into_iter()) {
             self.store.require_running()?;
-            if let Some(found) = found? {
-                self.visit(&object, found)?;
+            match found? {
+                Some(found) => self.visit(&object, found)?,
+                None => self.visit_merged(&object)?,
             }
             self.examined += 1;
             if self.examined >= self.next_checkpoint {
@@ -185,6 +191,20 @@ impl RunningPass<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Visits the merged file that has replaced a history file since the listing, if there is one. Only a search can
+    /// meet one, because nothing is merged during a rewrite.
+    fn visit_merged(&mut self, gone: &ListedObject) -> anyhow::Result<()> {
+        let ObjectKey::History(name) = &gone.key else { return Ok(()) };
+        if self.examiner.search.is_none() || self.last_merged.as_ref().is_some_and(|merged| merged.replaces(name)) {
+            return Ok(());
+        }
+        let Some(merged) = self.store.run(find_merged(self.store.objects, name))? else { return Ok(()) };
+        let object = ListedObject { key: merged.key(), bytes: merged.bytes, age: gone.age };
+        self.last_merged = Some(merged.name);
+        let found = self.store.run(get(self.store.objects, &object.key, None))?;
+        found.map_or(Ok(()), |found| self.visit(&object, found))
     }
 
     fn visit(&mut self, object: &ListedObject, found: StoredObject) -> anyhow::Result<()> {

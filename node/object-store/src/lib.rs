@@ -2,11 +2,12 @@
 //!
 //! [`object`] defines the interface; [`s3`], [`local`] and [`memory`] implement it, and [`open`] selects one. [`read`],
 //! [`write`](mod@write) and [`record`] are async helpers for code outside the state machines of `actors`. [`meter`]
-//! counts requests, [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes. [`bulk`]
+//! counts requests by their [`causes`], [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes. [`bulk`]
 //! lists and deletes large numbers of objects.
 
 pub mod snapshot_cache;
 pub mod bulk;
+pub mod causes;
 pub mod crashing;
 pub mod local;
 pub mod memory;

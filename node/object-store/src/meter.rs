@@ -12,6 +12,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::bulk::{BulkRequests, ListedPage, try_delete_batch};
+use super::causes::{CAUSE, CauseMeter, CauseUsage, RequestCause};
 use super::object::{BoxFuture, ObjectStore, request_ids};
 use super::outage::OutageDetector;
 use super::prices::PriceList;
@@ -55,6 +56,7 @@ pub struct StoreMeter {
     bytes_written: AtomicU64,
     billed_writes: AtomicU64,
     billed_reads: AtomicU64,
+    causes: Mutex<CauseMeter>,
     /// The totals at the last two marks, the older one first.
     marks: Mutex<[UsageCounts; 2]>,
     /// The estimate of how far the server's clock is ahead of the local one.
@@ -113,6 +115,7 @@ pub struct StoreUsage {
     pub total: UsageCounts,
     /// The last one to two minutes, which eventually excludes node startup.
     pub recent: UsageCounts,
+    pub causes: CauseUsage,
     /// The price list, if requests cost money.
     pub prices: Option<PriceList>,
     /// Logical requests, indexed like [`ANSWERS`].
@@ -143,6 +146,7 @@ impl StoreMeter {
             bytes_written: AtomicU64::default(),
             billed_writes: AtomicU64::default(),
             billed_reads: AtomicU64::default(),
+            causes: Mutex::default(),
             marks: Mutex::default(),
             clock_ahead: Mutex::default(),
         }
@@ -160,6 +164,7 @@ impl StoreMeter {
 
     /// Counts a billable request on the wire.
     pub fn record_request(&self, billed: BillingClass) {
+        self.causes.lock().record(self.begin.elapsed(), RequestCause::current(), billed);
         match billed {
             BillingClass::Write => self.billed_writes.fetch_add(1, Ordering::Relaxed),
             BillingClass::Read => self.billed_reads.fetch_add(1, Ordering::Relaxed),
@@ -217,6 +222,7 @@ impl StoreMeter {
         StoreUsage {
             total,
             recent: total.since(self.marked(total)),
+            causes: self.causes.lock().usage(total.time),
             prices: self.prices,
             outcomes: self.outcomes.each_ref().map(load),
             bytes_read: load(&self.bytes_read),
@@ -255,11 +261,13 @@ impl MeteredStore {
 
 impl BulkRequests for MeteredStore {
     fn list_page<'a>(&'a self, prefix: &'a ObjectPrefix, token: Option<&'a str>) -> BoxFuture<'a, Option<ListedPage>> {
-        Box::pin(async move { self.record_listing(self.inner.bulk()?.list_page(prefix, token).await) })
+        let listing = async move { self.record_listing(self.inner.bulk()?.list_page(prefix, token).await) };
+        Box::pin(CAUSE.scope(RequestCause::of(&prefix.path()), listing))
     }
 
     fn list_children<'a>(&'a self, folder: &'a ObjectPrefix) -> BoxFuture<'a, Option<Vec<String>>> {
-        Box::pin(async move { self.record_listing(self.inner.bulk()?.list_children(folder).await) })
+        let listing = async move { self.record_listing(self.inner.bulk()?.list_children(folder).await) };
+        Box::pin(CAUSE.scope(RequestCause::of(&folder.path()), listing))
     }
 
     fn delete_batch<'a>(&'a self, keys: &'a [ObjectKey]) -> BoxFuture<'a, bool> {
@@ -277,7 +285,13 @@ impl ObjectStore for MeteredStore {
         if let StoreRequest::Put { body, .. } = &request {
             self.meter.bytes_written.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
-        let answer = self.inner.perform_within(request, timeout);
+        let cause = RequestCause::of(&match &request {
+            StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } | StoreRequest::Delete { key, .. } => {
+                key.path()
+            }
+            StoreRequest::List { prefix, .. } => prefix.path(),
+        });
+        let answer = CAUSE.scope(cause, self.inner.perform_within(request, timeout));
         Box::pin(async move {
             let reply = answer.await;
             self.record(&reply);

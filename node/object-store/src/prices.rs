@@ -37,6 +37,13 @@ impl PriceList {
         (amount.billed_writes as f64 * writes + amount.billed_reads as f64 * reads) / 1000.0
     }
 
+    /// The dollars per month for this many writes and reads per minute.
+    #[must_use]
+    pub fn monthly_at(self, writes: f64, reads: f64) -> f64 {
+        let (per_thousand_writes, per_thousand_reads) = self.per_thousand();
+        (writes * per_thousand_writes + reads * per_thousand_reads) / 1000.0 * MONTH.as_secs_f64() / 60.0
+    }
+
     /// Projects recent usage to dollars per month; `None` while it still includes node startup, which is not
     /// representative.
     #[must_use]

@@ -308,7 +308,11 @@ fn local_retention(effective: &EffectiveSettings) -> LocalRetention {
 /// The event history settings, or `None` if the history is off.
 fn history(effective: &EffectiveSettings) -> Option<HistorySettings> {
     let span = |name: &str| Span::parse(effective.get(name)?).ok();
-    Some(HistorySettings { interval: span("history.every")?, retention: span("history.keep") })
+    Some(HistorySettings {
+        interval: span("history.every")?,
+        retention: span("history.keep"),
+        compact_after: span("history.compact_after"),
+    })
 }
 
 /// The cluster settings, or `None` for a single node.

@@ -30,6 +30,7 @@ use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadHandle};
 use featuregrid_files::schemas::RegistryClient;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -78,6 +79,7 @@ impl DerivedSources {
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
+            segment_logs.expects_notices.store(plans.format_level() >= FormatLevel::SEGMENT_NOTICES, Ordering::Relaxed);
             // Stop the loader of a source that neither the definitions in force nor a running backfill declares.
             // Dropping the handle stops the thread.
             let obsolete = loaders.extract_if(.., |source, _| plan.derivations().declaring(*source).next().is_none());

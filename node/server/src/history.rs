@@ -74,9 +74,9 @@ pub enum EventHistoryError {
     /// The bookmark, which points at the end of a partition's files, cannot be encoded.
     #[error(transparent)]
     Bookmark(CodecError),
-    /// The start of a partition cannot be recorded.
+    /// The start of a partition cannot be recorded, or a merged file cannot be read.
     #[error(transparent)]
-    Start(#[from] ClassifiedError),
+    Store(#[from] ClassifiedError),
     #[error("events do not become Parquet: {0}")]
     Parquet(#[from] ParquetError),
 }

@@ -12,6 +12,8 @@
 //! | [`node`] | starts and stops the parts of a node; its status |
 //! | `erasure` | activates erasures, removes their records from the store and the data folder, and searches for them |
 //! | `janitor` | schedules the sweeps that delete old objects from the store |
+//! | `compaction` | schedules the merging of history files |
+//! | `costs` | adds up the requests that all nodes send to the store |
 //! | [`store`] | checks and copies the object store as a whole |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
 //! | `derived` | the loaders, fills and repairs of derived sources |
@@ -37,7 +39,9 @@ pub mod backfill;
 pub mod planning;
 pub mod client;
 pub mod cluster;
+mod compaction;
 pub mod config;
+mod costs;
 mod derived;
 pub mod disk;
 mod erasure;

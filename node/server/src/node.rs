@@ -42,6 +42,8 @@ use crate::cluster::ownership::{OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::{ClusterMembers, PeerRequests};
 use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::snapshots::inventory::InventoryError;
+use crate::compaction::CompactionTask;
+use crate::costs::ClusterCosts;
 use crate::derived::DerivedSources;
 use crate::disk::{DataDir, DataDirError};
 use crate::erasure::ErasureService;
@@ -229,6 +231,8 @@ pub struct Node {
     pub health: Arc<HealthMonitor>,
     pub(crate) usage: Arc<UsageTracker>,
     pub(crate) erasures: Arc<ErasureService>,
+    pub(crate) costs: Arc<ClusterCosts>,
+    pub(crate) compaction: Arc<CompactionTask>,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
     /// Replaces `history_writer` if the event history is disabled. Writes only what tables and derived sources need.

@@ -21,6 +21,8 @@ use featuregrid_files::stored::control_log::read_newer_revision;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::derived::SegmentNotice;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -145,6 +147,15 @@ impl NodeServices {
         }
         let owned = self.ownership.owned().all();
         (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
+    }
+
+    /// Tells the other nodes about a segment that this node has written.
+    pub(crate) fn announce(&self, notice: SegmentNotice) {
+        if let Some(members) = &self.cluster_members
+            && self.plans.format_level() >= FormatLevel::SEGMENT_NOTICES
+        {
+            members.announce_segment(notice);
+        }
     }
 
     /// Opens the catalog of a source's history files. For a derived source, the catalog includes the files that it

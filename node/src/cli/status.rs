@@ -3,6 +3,7 @@
 //! The accounting is a self-check of the node, and "holds" if the counters of all outcomes (late, applied and so on)
 //! add up to the numbers of records and rows.
 
+mod costs;
 mod definitions;
 mod imports;
 mod memory;
@@ -116,6 +117,7 @@ fn store_as_json(store: &StoreStatus) -> serde_json::Value {
         "billed": { "writes": store.billed_writes, "reads": store.billed_reads },
         "dollars": store.dollars, "dollars_per_month": store.dollars_per_month,
         "prices": (!store.prices.is_empty()).then_some(&store.prices),
+        "cluster": store.cluster.as_ref().map(costs::as_json),
     })
 }
 
@@ -269,6 +271,9 @@ fn show_overview(state: &GetStatusResponse) {
     say!("{}", definitions::level_line(state));
     if let Some(store) = &state.store {
         say!("{}", store_line(store));
+        for line in store.cluster.iter().flat_map(costs::lines) {
+            say!("{line}");
+        }
     }
     if let Some(durability) = &state.durability {
         say!("{}", snapshot_line(durability));

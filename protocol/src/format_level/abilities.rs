@@ -137,4 +137,12 @@ impl FormatLevel {
     pub const STORED_REPLAYS: Self = Self::FIVE;
     /// A sink can log the calls of a service.
     pub const DECISION_LOGS: Self = Self::FIVE;
+    /// A node writes the segments of all its partitions of a derived source as one object.
+    pub const BUNDLED_SEGMENTS: Self = Self::FIVE;
+    /// Nodes tell each other about new segments, and poll for them only rarely.
+    pub const SEGMENT_NOTICES: Self = Self::FIVE;
+    /// The history files of a closed day can be merged.
+    pub const MERGED_HISTORY: Self = Self::FIVE;
+    /// Nodes tell each other how many requests they send to the object store.
+    pub const SHARED_COSTS: Self = Self::FIVE;
 }

@@ -64,7 +64,7 @@ mod tests {
     use crate::codec;
 
     fn file(day: u32, from: Offset) -> HistoryFileName {
-        HistoryFileName { source: "a".to_owned(), day: UtcDay(day), partition: 2, from }
+        HistoryFileName { source: "a".to_owned(), day: UtcDay(day), partition: 2, from, last_original: None }
     }
 
     #[test]

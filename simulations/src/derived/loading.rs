@@ -1,4 +1,4 @@
-//! Drives the loaders of derived sources as the server does, over a store that loses and delays writes.
+//! Drives the loaders of derived sources as the server does.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use featuregrid_protocol::table_log::TableSegment;
 use featuregrid_protocol::time::Timestamp;
 
 use super::world::{DerivedWorld, LoggedRecord, NODES, partitions, start_offset};
-use crate::report::{CheckResult, InvariantViolation};
+use crate::report::CheckResult;
 
 pub(super) struct RunningLoader {
     loader: DerivedLoader,
@@ -65,15 +65,16 @@ impl DerivedWorld {
         });
         let is_complete = self.answer_reads(node, &round, &mut loader);
         if is_complete {
-            partitions(source).try_for_each(|partition| self.write(partition, &mut loader))?;
+            self.write(node, source, &mut loader)?;
         }
         self.nodes[node].loaders.insert(source, RunningLoader { loader, round: (!is_complete).then_some(round) });
         Ok(())
     }
 
-    fn read_parent(&self, node: usize, partition: PartitionId, loader: &mut DerivedLoader) {
+    fn read_parent(&mut self, node: usize, partition: PartitionId, loader: &mut DerivedLoader) {
         if loader.next_offset(partition).is_none() {
-            loader.start(partition, &self.head(partition), 0);
+            self.poll(node, partition);
+            loader.start(partition, &self.known_head(node, partition), 0);
         }
         let parent = loader.plan().sources.root_partition(partition);
         let offsets = loader.next_offset(partition).unwrap_or(0)..self.nodes[node].offsets().get(parent);
@@ -107,24 +108,19 @@ impl DerivedWorld {
         }
     }
 
-    fn write(&mut self, partition: PartitionId, loader: &mut DerivedLoader) -> CheckResult {
-        let Some(segment) = loader.take_segment(partition, u64::MAX, self.now) else { return Ok(()) };
-        let write = SegmentWrite { partition, segment, start: start_offset(loader.plan(), partition) };
-        if self.has_fault("delayed_append", 40) {
-            self.delayed_writes.push(write);
-            loader.stop(partition);
-        } else if self.has_fault("lost_append", 20) || !self.create(write)? || self.has_fault("lost_reply", 30) {
-            loader.stop(partition);
+    fn write(&mut self, node: usize, source: SourceId, loader: &mut DerivedLoader) -> CheckResult {
+        let mut segments = Vec::new();
+        for partition in partitions(source) {
+            let Some(segment) = loader.take_segment(partition, u64::MAX, self.now) else { continue };
+            segments.push(SegmentWrite { partition, segment, start: start_offset(loader.plan(), partition) });
         }
+        let taken = Vec::from_iter(segments.iter().map(|write| write.partition));
+        let written = self.append_segments(node, source, segments)?;
+        taken.into_iter().filter(|partition| !written.contains(partition)).for_each(|partition| loader.stop(partition));
         Ok(())
     }
 
-    /// Returns false if the name of the segment is taken.
-    fn create(&mut self, write: SegmentWrite) -> Result<bool, InvariantViolation> {
-        if self.logs.entry(write.partition).or_default().heads.iter().any(|it| it.first == write.segment.head.first) {
-            self.mark("zombie_appends");
-            return Ok(false);
-        }
+    pub(super) fn store_segment(&mut self, write: SegmentWrite) -> CheckResult {
         self.note_segment(&write);
         self.check_segment(&write)?;
         let TableSegment { head, records, places } = write.segment;
@@ -133,7 +129,7 @@ impl DerivedWorld {
         log.records.extend(records.map(|record| (record.place.offset, record)));
         log.end = head.end;
         log.heads.push(head);
-        Ok(true)
+        Ok(())
     }
 
     fn note_segment(&mut self, SegmentWrite { partition, segment, .. }: &SegmentWrite) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_actors::derived::KnownLanes;
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::shard::{Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
@@ -20,6 +21,7 @@ pub(super) struct DerivedNode {
     pub(super) shard: Shard,
     pub(super) range: RangeId,
     pub(super) loaders: BTreeMap<SourceId, RunningLoader>,
+    pub(super) lanes: BTreeMap<SourceId, KnownLanes>,
 }
 
 impl DerivedNode {
@@ -28,7 +30,7 @@ impl DerivedNode {
         let mut shard = Shard::new(Arc::clone(plan));
         let start = partitions(source_id(plan, "payments")).map(|partition| (partition, PartitionPosition::start(0)));
         shard.add_range(range, start.collect());
-        Self { shard, range, loaders: BTreeMap::new() }
+        Self { shard, range, loaders: BTreeMap::new(), lanes: BTreeMap::new() }
     }
 
     pub(super) fn positions(&self) -> &PartitionPositions {
@@ -52,7 +54,17 @@ impl DerivedWorld {
     /// Lets a node read some of each log, or all of it if there are no faults.
     pub(super) fn follow_logs(&mut self, node: usize) {
         let reached = self.nodes[node].offsets();
-        for (partition, end) in self.ends().0 {
+        for (partition, mut end) in self.ends().0 {
+            if !self.logs[&partition].heads.is_empty() {
+                if !self.is_slow(700) {
+                    self.poll(node, partition);
+                }
+                let known_end = self.known_head(node, partition).end.max(reached.get(partition));
+                if known_end < end {
+                    self.mark("unknown_bundles");
+                    end = known_end;
+                }
+            }
             if !self.is_slow(if node == self.owner { 200 } else { 700 }) {
                 let left = if self.is_slow(300) { self.random.below(end - reached.get(partition)) } else { 0 };
                 self.follow(node, partition, end - left);
@@ -88,7 +100,7 @@ impl DerivedWorld {
         let mut shard = Shard::new(self.plan());
         history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
         let installed = shard.install(snapshot.as_slice(), |index| history.plan(index).cloned());
-        self.nodes[node] = DerivedNode { shard, range, loaders: BTreeMap::new() };
+        self.nodes[node] = DerivedNode { shard, range, loaders: BTreeMap::new(), lanes: BTreeMap::new() };
         installed.map_err(|error| self.violation("snapshot_restorable", error.to_string()))
     }
 }

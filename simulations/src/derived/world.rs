@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_protocol::derived::RecordPlace;
+use featuregrid_protocol::derived::{BundleId, BundleIndex, RecordPlace};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord};
 use featuregrid_protocol::time::Timestamp;
 
+use super::bundles::BundleWrite;
 use super::changes::SimControlLog;
 use super::fill::FilledRecords;
-use super::loading::SegmentWrite;
 use super::node::DerivedNode;
 use super::producer::PaymentProducer;
 use super::reference::{PARTITIONS, ReferenceShop};
@@ -34,8 +34,11 @@ pub(super) struct DerivedWorld {
     pub(super) producer: PaymentProducer,
     pub(super) reference: ReferenceShop,
     pub(super) logs: BTreeMap<PartitionId, StoredLog>,
+    pub(super) bundles: BTreeMap<(SourceId, BundleId), BundleIndex>,
+    /// Whether nodes learn of each other's bundles only by polling.
+    pub(super) loses_all_notices: bool,
     /// Writes that reach the store after their loaders have given up.
-    pub(super) delayed_writes: Vec<SegmentWrite>,
+    pub(super) delayed_writes: Vec<BundleWrite>,
     pub(super) fills: BTreeMap<(SourceId, ControlIndex), FilledRecords>,
     pub(super) control: SimControlLog,
     pub(super) nodes: [DerivedNode; NODES],
@@ -90,6 +93,8 @@ impl DerivedWorld {
             producer: PaymentProducer::default(),
             reference: ReferenceShop::default(),
             logs: BTreeMap::new(),
+            bundles: BTreeMap::new(),
+            loses_all_notices: seed.is_multiple_of(3),
             delayed_writes: Vec::new(),
             fills: BTreeMap::new(),
             nodes: std::array::from_fn(|_| DerivedNode::new(&control.history.latest().plan)),

@@ -262,6 +262,7 @@ impl SimStore {
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::HistoryStarts
+            | ObjectKey::HistoryCompaction
             | ObjectKey::FirstBacklog
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
@@ -278,6 +279,7 @@ impl SimStore {
             | ObjectKey::Import(..)
             | ObjectKey::Segment(..)
             | ObjectKey::DerivedSegment(..)
+            | ObjectKey::Bundle(..)
             | ObjectKey::LookupBlock(..)
             | ObjectKey::FillIndex(..) => WriteClass::Part,
             ObjectKey::Schema(_) | ObjectKey::TopicSchema(..) | ObjectKey::SchemaUse(..) => WriteClass::Schema,

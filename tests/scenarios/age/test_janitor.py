@@ -107,6 +107,9 @@ def test_history_writer_and_janitor_take_many_derived_segments_at_a_time(servers
     await_sweeps(node, "segments")
     assert len(store.keys("derived/")) >= 100, "the history has not passed them"
 
+    # A new process has no bundles in memory.
+    node.kill()
+    node.start().ready()
     with s3.lockstep("GET", "/derived/") as reads:
         write_history([node])
     assert round_trips(request for request in reads if request.status != 404) <= 25

@@ -93,7 +93,7 @@ def test_lost_end_of_a_derived_log_is_named(servers):
     shop.history()
     shop.node.stop()
     featuregrid("snapshot", "verify", "--store", shop.store)
-    (last := max(Path(shop.store.removeprefix("file://")).glob("derived/*/*/0*"))).unlink()
+    (last := max(Path(shop.store.removeprefix("file://")).glob("derived/*/bundles/*/0*"))).unlink()
     for command in (["snapshot", "verify", "--store", shop.store], ["store", "copy", shop.store, shop.store + "-copy"]):
         done = featuregrid(*command, check=False)
         assert done.returncode == 1 and f"{last} is missing" in done.stdout + done.stderr

@@ -48,9 +48,10 @@ def test_no_node_continues_in_a_log_that_was_cut():
 
 
 def test_derived_values_are_right_or_flagged_until_their_repair():
+    """Every third seed loses all notices of new bundles."""
     marks = """added_sources format_changes refills repairs zombie_appends replays_of_late replays_of_rejected
     segments_behind_activations segments_beyond_activations reads_with_token approximate_values
-    inherited later rounded unfilled"""
+    inherited later rounded unfilled lost_notices unknown_bundles"""
     result = result_of("sim", "run", "derived", "--seeds", "0..14")
     assert result["violations"] == 0 and result["marks"].keys() >= set(marks.split())
 

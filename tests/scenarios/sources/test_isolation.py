@@ -212,7 +212,7 @@ def test_damaged_derived_segment_stops_only_its_own_views(servers, kafka):
         await_count(node, "again", count)
     node.kill()
 
-    segment = sorted(shop.folder.glob("derived/*/*/*"), key=lambda path: path.name)[-2]
+    segment = sorted(shop.folder.glob("derived/*/bundles/*/*"))[-2]
     whole = segment.read_bytes()
     segment.write_bytes(whole[:-3] + bytes([whole[-3] ^ 4]) + whole[-2:])
     node.start().ready()

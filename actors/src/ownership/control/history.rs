@@ -118,6 +118,12 @@ impl ActivationHistory {
         changes.collect()
     }
 
+    /// Whether a source has existed only at `level` or above.
+    #[must_use]
+    pub fn has_always_had(&self, source: SourceId, level: FormatLevel) -> bool {
+        self.iter().filter_map(|entry| entry.plan.source(source)).all(|source| source.level >= level)
+    }
+
     /// The offsets at which an upgrade has raised a source to `level` or above, by partition number. Empty if there was
     /// no such upgrade.
     #[must_use]

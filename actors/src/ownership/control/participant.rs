@@ -30,7 +30,7 @@ use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
-use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
+use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, CONTROL_WATCH_EVERY, HOLD_MAX, REPORT_EVERY};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::range::RangeId;
@@ -308,7 +308,7 @@ impl ControlParticipant {
         if self.reading.is_none() && self.creating.is_none() && self.due <= now {
             let id = self.requests.next_id();
             self.reading = Some(id);
-            self.due = now + CONTROL_POLL_EVERY;
+            self.due = now + if self.free_index().is_some() { CONTROL_WATCH_EVERY } else { CONTROL_POLL_EVERY };
             out.push(OwnershipEffect::Store(StoreRequest::Get { id, key: self.polled_key(), bytes: None }));
         }
     }
@@ -385,7 +385,11 @@ impl ControlParticipant {
     /// Handles the result of reading [`Self::polled_key`].
     fn on_polled(&mut self, now: MonotonicTime, outcome: &GetOutcome, out: &mut Vec<OwnershipEffect>) {
         let found = match outcome {
-            GetOutcome::Unavailable => return,
+            GetOutcome::Unavailable => {
+                // The poll may have been the answer to a notification, which is not repeated.
+                self.due = self.due.min(now + CONTROL_POLL_EVERY);
+                return;
+            }
             GetOutcome::Absent => None,
             GetOutcome::Found(object) => Some(object),
         };

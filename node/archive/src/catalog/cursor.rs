@@ -123,6 +123,7 @@ impl<'a> FileCursor<'a> {
 type FileFooter = (ListedHistoryFile, Result<HistoryFileMetadata, PastError>);
 
 /// Walks backward through the files that begin before an offset, and prefetches the footers of days that are listed.
+/// In place of a merged file it returns the originals, so that a search stops where it did before they were merged.
 pub struct FooterCursor<'a> {
     store: &'a dyn ObjectStore,
     files: FileCursor<'a>,
@@ -142,8 +143,16 @@ impl<'a> FooterCursor<'a> {
             batch.extend(std::iter::from_fn(|| self.files.next_listed()).take(REQUESTS_MAX - 1));
             batch.retain(|file| file.name.from < self.end);
 
-            let footers = join_all(batch.iter().map(|file| file.footer(self.store))).await;
-            self.fetched.extend(batch.into_iter().zip(footers));
+            let footers = join_all(batch.iter().map(|file| file.originals(self.store))).await;
+            for (file, originals) in batch.into_iter().zip(footers) {
+                match originals {
+                    Ok(originals) => {
+                        let before_end = originals.into_iter().rev().filter(|(file, _)| file.name.from < self.end);
+                        self.fetched.extend(before_end.map(|(file, footer)| (file, Ok(footer))));
+                    }
+                    Err(error) => self.fetched.push_back((file, Err(error))),
+                }
+            }
         }
         Ok(self.fetched.pop_front())
     }

@@ -21,29 +21,30 @@ use tokio::sync::OnceCell;
 
 use super::LISTINGS_MAX;
 use crate::ListedHistoryFile;
+use crate::merged_file::remove_replaced;
 
 /// The days on which a source may have history files, oldest first. This takes one request for 1,000 days.
 pub(crate) async fn days_of(store: &dyn ObjectStore, source: &str) -> Result<Vec<UtcDay>, StoreTimeoutError> {
     Ok(children(store, &ObjectPrefix::history_of(source)).await?.iter().filter_map(ObjectPrefix::day).collect())
 }
 
-/// The files of one day, by partition and offset.
+/// The files of one day, in the order of their names. They include originals that are merged but not deleted yet.
 pub(crate) async fn list_day(
     store: &dyn ObjectStore,
     source: &str,
     day: UtcDay,
 ) -> Result<Vec<ListedHistoryFile>, StoreTimeoutError> {
-    Ok(list(store, ObjectPrefix::history_day(source, day))
-        .await?
-        .into_iter()
-        .filter_map(ListedHistoryFile::of)
-        .collect())
+    let listed = list(store, ObjectPrefix::history_day(source, day)).await?;
+    let mut files = Vec::from_iter(listed.into_iter().filter_map(ListedHistoryFile::of));
+    files.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(files)
 }
 
 /// A file without its source, day and partition. This saves memory: a year of a busy topic has millions of files.
 #[derive(Debug)]
 struct FileEntry {
     from: Offset,
+    last_original: Option<Offset>,
     bytes: u64,
 }
 
@@ -78,8 +79,11 @@ impl DayListings {
     async fn list(&self, day: UtcDay) -> Result<&DayFiles, StoreTimeoutError> {
         let request = || async {
             let mut files = DayFiles::new();
-            for ListedHistoryFile { name, bytes } in list_day(&*self.store, &self.source, day).await? {
-                files.entry(name.partition).or_default().push(FileEntry { from: name.from, bytes });
+            let mut listed = list_day(&*self.store, &self.source, day).await?;
+            remove_replaced(&mut listed, |file| Some(&file.name));
+            for ListedHistoryFile { name, bytes } in listed {
+                let entry = FileEntry { from: name.from, last_original: name.last_original, bytes };
+                files.entry(name.partition).or_default().push(entry);
             }
             for entries in files.values_mut() {
                 entries.shrink_to_fit();
@@ -158,8 +162,9 @@ impl<'a> RunDay<'a> {
         let Self { run, day } = self;
         let included =
             self.entries().iter().filter(move |entry| run.includes(HistoryFileStart { from: entry.from, day }));
-        included.map(move |&FileEntry { from, bytes }| {
-            let name = HistoryFileName { source: run.listings.source.clone(), day, partition: run.partition, from };
+        included.map(move |&FileEntry { from, last_original, bytes }| {
+            let source = run.listings.source.clone();
+            let name = HistoryFileName { source, day, partition: run.partition, from, last_original };
             ListedHistoryFile { name, bytes }
         })
     }

@@ -91,7 +91,8 @@ async fn oldest_file(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<
         days.into_iter().map(|day| ObjectPrefix::history_partition(&next.source, day, next.partition)).collect();
 
     for batch in folders.chunks(LISTINGS_MAX) {
-        if let Some(oldest) = list_folders(store, batch).await?.into_iter().find_map(ListedHistoryFile::of) {
+        let files = list_folders(store, batch).await?.into_iter().filter_map(ListedHistoryFile::of);
+        if let Some(oldest) = files.min_by_key(|file| file.name.start()) {
             return Ok(oldest.name);
         }
     }

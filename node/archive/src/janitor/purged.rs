@@ -28,6 +28,7 @@ pub(super) async fn sweep_segments(sweep: &JanitorSweep<'_>) -> Result<(), Sweep
             // The partitions of an ended source are those to whose ends the ranges have skipped.
             let partitions = source.stream().skips.keys().copied();
             folders.extend(partitions.map(ObjectPrefix::DerivedSegments));
+            folders.push(ObjectPrefix::bundles(id));
         }
     }
     delete_all(sweep, folders).await

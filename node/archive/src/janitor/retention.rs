@@ -43,7 +43,9 @@ impl RetentionRule {
     pub fn of(key: &ObjectKey) -> Self {
         match key {
             ObjectKey::History(_) => Self::Swept(SweepKind::History),
-            ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..) => Self::Swept(SweepKind::Segments),
+            ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..) | ObjectKey::Bundle(..) => {
+                Self::Swept(SweepKind::Segments)
+            }
             ObjectKey::Import(..) => Self::Swept(SweepKind::Imports),
             ObjectKey::LookupBlock(..) | ObjectKey::FillIndex(..) => Self::Swept(SweepKind::Fills),
             ObjectKey::Health(..) => Self::Swept(SweepKind::Health),
@@ -61,6 +63,7 @@ impl RetentionRule {
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::HistoryStarts
+            | ObjectKey::HistoryCompaction
             | ObjectKey::FirstBacklog
             | ObjectKey::Manifest(_)
             | ObjectKey::Bookmark(_)

@@ -4,8 +4,11 @@
 //! A segment is an object with consecutive records. Each is named after its first offset, so it ends where its
 //! successor starts.
 
+use std::collections::BTreeSet;
+
 use featuregrid_actors::ports::{ListedObject, ObjectPrefix};
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_object_store::bulk::children;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::time::Span;
 use futures_util::future::join_all;
@@ -26,6 +29,16 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
 
     // A log that fails must not keep the others from being swept.
     let mut outcome = Ok(());
+    let sources = BTreeSet::from_iter(logs.iter().map(|log| log.source()));
+    for source in sources.into_iter().filter(|source| plan.sources.derived(*source).is_some()) {
+        // A source that has always had bundles has no folders for its partitions, which saves a listing for each.
+        let folders = children(&**sweep.store, &ObjectPrefix::derived_logs(source)).await?;
+        let has_folder = |prefix: ObjectPrefix| folders.contains(&ObjectPrefix::Path(prefix.path()));
+        logs.retain(|log| log.source() != source || has_folder(ObjectPrefix::DerivedSegments(*log)));
+        if has_folder(ObjectPrefix::bundles(source)) {
+            outcome = outcome.and(super::bundles::sweep(sweep, source, &durable, age_min(sweep, source)).await);
+        }
+    }
     for batch in logs.chunks(LOGS_MAX) {
         sweep.require_current()?;
         for swept in join_all(batch.iter().map(|log| sweep_log(sweep, *log, durable.get(*log)))).await {
@@ -45,11 +58,15 @@ async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Of
         None => ObjectPrefix::Segments(partition.source()),
     };
 
-    // A sink that is behind reads the log again, going back by up to its `slack`.
-    let slack = plan.sinks.iter().filter(|sink| sink.source == partition.source()).map(|sink| sink.slack).max();
-    let age = GARBAGE_AGE + slack.unwrap_or_default();
+    let age = age_min(sweep, partition.source());
     let needed_from = durable.min(archived.next);
     sweep.delete_oldest(&folder, |segments| count_unneeded(segments, needed_from, age)).await
+}
+
+/// A sink that is behind reads the log again, going back by up to its `slack`.
+fn age_min(sweep: &JanitorSweep<'_>, source: SourceId) -> Span {
+    let sinks = sweep.activations.latest().plan.sinks.iter().filter(|sink| sink.source == source);
+    GARBAGE_AGE + sinks.map(|sink| sink.slack).max().unwrap_or_default()
 }
 
 /// Counts the leading segments that can be deleted. The last segment always stays. A segment's successor must have
@@ -68,7 +85,6 @@ fn count_unneeded(segments: &[ListedObject], needed_from: Offset, age: Span) -> 
 #[cfg(test)]
 mod tests {
     use featuregrid_actors::ports::ObjectKey;
-    use featuregrid_protocol::ids::SourceId;
 
     use super::*;
 

@@ -9,9 +9,9 @@ use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::Offset;
 use tokio::runtime::Handle;
 
-use super::{ReadAhead, take_batch};
+use super::{HistoryFiles, take_batch};
 use crate::catalog::PartitionHistory;
-use crate::{CheckedHistoryFile, ListedHistoryFile, PastError};
+use crate::{CheckedHistoryFile, PastError};
 
 #[derive(Clone, Copy, Debug)]
 pub enum ScanLength {
@@ -41,7 +41,7 @@ impl HistoryPiece {
 /// A blocking iterator. Every requested offset belongs to a file or to a gap, and only an outage is an error.
 pub struct HistoryScan<'a> {
     history: &'a PartitionHistory,
-    files: ReadAhead<'a, ListedHistoryFile>,
+    files: HistoryFiles<'a>,
     unread: Range<Offset>,
     /// The end of the last readable file, from which the name of a lost successor is derived.
     previous_end: Option<HistoryLink>,
@@ -62,7 +62,7 @@ impl<'a> HistoryScan<'a> {
             offsets.end = files.next().map_or(offsets.end, |later| later.name.from);
             files = Box::new(batch.into_iter());
         }
-        let files = ReadAhead::new(&history.store, runtime, files);
+        let files = HistoryFiles::new(&history.store, runtime, files);
         Ok(Self { history, files, unread: offsets, previous_end: None, after_gap: None })
     }
 
@@ -77,8 +77,8 @@ impl<'a> HistoryScan<'a> {
         let mut first_damage = None;
         let mut file = self.after_gap.take();
         while file.is_none() {
-            let Some((listed, found)) = self.files.next() else { break };
-            match listed.check_found(store, found?) {
+            let Some(fetched) = self.files.next() else { break };
+            match fetched {
                 // Skip a file without unread offsets, such as the empty file of a partition that was quiet at midnight.
                 Ok(passed) if passed.footer.to.next <= first => self.previous_end = Some(passed.footer.to),
                 Ok(next) => file = Some(next),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use featuregrid_protocol::wire::v1::{Member, Range};
+use featuregrid_protocol::wire::v1::{ClusterCosts, Member, Range};
 use maud::{Markup, html};
 
 use super::PageResult;
@@ -48,6 +48,7 @@ impl NodeMarks<'_> {
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let (members, ranges) = tokio::try_join!(calls.members(), calls.ranges(false))?;
+    let store = calls.status().await.ok().and_then(|status| status.store).unwrap_or_default();
     // With `true`, the ranges also list their hot keys, which the node has to fetch from the owners.
     let hot = if query.get("hot").is_some() { Some(calls.ranges(true).await) } else { None };
     let names = members.iter().map(|member| &*member.name).chain(ranges.iter().map(|range| &*range.owner));
@@ -83,6 +84,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             @else { (member_table(query, &members, &marks)) }
             (card("Ranges", progress, squares(&ranges, &marks)))
             @if !moving.is_empty() { (card("Moving ranges", "", moves)) }
+            @if let Some(costs) = &store.cluster { (cost_table(query, costs, &store.prices)) }
         }
         (command("Move all ranges off a node", "featuregrid drain NODE --wait 10m"))
     };
@@ -116,6 +118,24 @@ fn member_table(query: &PageQuery, members: &[Member], marks: &NodeMarks<'_>) ->
     });
     let this_node = members.iter().find(|member| member.is_self);
     card("Nodes", html! { @if let Some(this_node) = this_node { "As " (this_node.name) " sees them" } }, rows)
+}
+
+fn cost_table(query: &PageQuery, costs: &ClusterCosts, prices: &str) -> Markup {
+    let dollars = |amount: f64| format!("${amount:.2}");
+    let columns = [Left("Cause"), Right("Writes a minute"), Right("Reads a minute"), Right("Price a month")];
+    let rows = table(query, "costs", columns, &costs.causes, |cause| {
+        [
+            text(&cause.cause),
+            or_dash(cause.writes_per_minute.map(format::estimate)),
+            or_dash(cause.reads_per_minute.map(format::estimate)),
+            or_dash(cause.dollars_per_month.map(dollars)),
+        ]
+    });
+    let summary = html! {
+        (costs.nodes) " of " (costs.members) " nodes"
+        @if let Some(total) = costs.dollars_per_month { ": " (dollars(total)) " a month (" (prices) ")" }
+    };
+    card("Requests to the object store", summary, rows)
 }
 
 fn squares(ranges: &[Range], marks: &NodeMarks<'_>) -> Markup {

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::read::etag;
 use super::{S3Failure, S3Store, retry};
+use crate::causes::{CAUSE, RequestCause};
 
 /// Bytes of a part. S3 takes 5 MiB to 5 GiB and 10,000 parts: enough for the largest object by far.
 const PART: usize = 8 << 20;
@@ -94,10 +95,10 @@ impl MultipartUpload {
                 let store = self.store.clone();
                 let name = self.name.clone();
                 let id = id.to_owned();
-                sending.spawn(async move {
+                sending.spawn(CAUSE.scope(RequestCause::current(), async move {
                     let send = || part(&store, &name, &id, number, bytes.clone());
                     retry::upload(step_deadline(until), bytes.len(), send).await
-                });
+                }));
             }
 
             match sending.join_next().await {

@@ -16,6 +16,7 @@ use super::interceptors::ServerTime;
 use super::multipart::MultipartUpload;
 use super::read::etag;
 use super::{S3Encryption, S3Failure, S3Store, retry};
+use crate::causes::{CAUSE, RequestCause};
 
 /// Larger bodies are sent in parts: below this, the further requests cost more time than they save.
 pub(super) const WHOLE_MAX: usize = 16 << 20;
@@ -130,7 +131,9 @@ impl S3Store {
                 condition: Some(condition.clone()),
             };
             #[expect(clippy::disallowed_methods, reason = "one request, which cleans up even if its caller has left")]
-            return tokio::spawn(upload.run(until)).await.unwrap_or(PutOutcome::Unknown);
+            return tokio::spawn(CAUSE.scope(RequestCause::current(), upload.run(until)))
+                .await
+                .unwrap_or(PutOutcome::Unknown);
         }
 
         let timeouts = self.unanswered_writes.take(key);

@@ -37,6 +37,7 @@ use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::client::UnresponsiveNodes;
+use featuregrid_protocol::derived::SegmentNotice;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
@@ -52,8 +53,8 @@ pub use self::membership::ClusterMember;
 use self::membership::Membership;
 pub(crate) use self::membership::PeerStores;
 pub(crate) use self::message::LeaseBytes;
+pub use self::message::{CostReport, SinkQuery, SupportedLevel};
 use self::message::{Heartbeat, PeerMessage};
-pub use self::message::{SinkQuery, SupportedLevel};
 use self::read_client::PeerReadClient;
 pub(crate) use self::read_client::{DirectCalls, PeerCalls};
 pub use self::seeds::JoinedSeed;
@@ -337,8 +338,22 @@ impl ClusterMembers {
 
     /// Requests immediate snapshots from the other nodes.
     pub fn request_snapshots(&self) {
+        self.broadcast(&PeerMessage::SnapshotNow);
+    }
+
+    /// Needs format level 5.
+    pub(crate) fn announce_segment(&self, notice: SegmentNotice) {
+        self.broadcast(&PeerMessage::Segment(notice));
+    }
+
+    /// Needs format level 5.
+    pub(crate) fn announce_costs(&self, report: &CostReport) {
+        self.broadcast(&PeerMessage::Costs(report.clone()));
+    }
+
+    fn broadcast(&self, message: &PeerMessage) {
         for peer in self.membership.peers() {
-            self.links.send(peer.incarnation.node, PeerMessage::SnapshotNow);
+            self.links.send(peer.incarnation.node, message.clone());
         }
     }
 

@@ -3,21 +3,26 @@
 //! mirrors one of the parent, called its *root partition*.
 //!
 //! Each step reads new records of the parent source, makes their lookups in one *round*, and appends the enriched
-//! records to the object store as a *segment* when one is due. The thread does the I/O. The *loader*, a
+//! records to the object store as a *segment* for each partition when they are due. The thread does the I/O. The *loader*, a
 //! `DerivedLoader`, buffers the records and makes the decisions.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::derived::DerivedLoader;
 use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::tables::LoadError;
+use featuregrid_archive::segments::{EncodedSegment, SourceBundles};
 use featuregrid_base::clock;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation};
 use featuregrid_object_store::write::create;
+use featuregrid_protocol::derived::{LaneId, SegmentNotice};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::plan::Plan;
@@ -44,6 +49,7 @@ struct LoaderThread<'a> {
     services: &'a NodeServices,
     source: SourceId,
     name: String,
+    bundles: Arc<SourceBundles>,
     loader: DerivedLoader,
     parent: ParentReader<'a>,
     /// The partitions that this node is loading.
@@ -61,11 +67,18 @@ struct LoaderThread<'a> {
 pub(super) fn run(node: &DerivedSources, source: SourceId, cancellation: &ThreadCancellation) {
     let services = &*node.services;
     let loader = DerivedLoader::new(services.plans.history(), source);
+    let bundles = {
+        let _runtime = services.runtime.enter();
+        services.segment_logs.bundles_of(source)
+    };
+    let is_always_bundled = services.plans.history().has_always_had(source, FormatLevel::BUNDLED_SEGMENTS);
+    bundles.is_always_bundled.store(is_always_bundled, Ordering::Relaxed);
     let mut thread = LoaderThread {
         node,
         services,
         source,
         name: loader.plan().sources[source].name.clone(),
+        bundles,
         loader,
         parent: ParentReader::new(services, source, node.buffer_bytes),
         partitions: Vec::new(),
@@ -234,20 +247,63 @@ impl LoaderThread<'_> {
             }
 
             has_written = true;
-            let appends = segments.iter().map(|(partition, segment)| append(self.services, *partition, segment));
-            let outcomes = self.services.runtime.block_on(join_all(appends));
+            let mut written = Vec::new();
+            let outcome = self.services.runtime.block_on(async {
+                if self.services.plans.format_level() >= FormatLevel::BUNDLED_SEGMENTS {
+                    self.append_bundled(&segments, &mut written).await
+                } else {
+                    self.append_singly(&segments, &mut written).await
+                }
+            });
 
             // Unless a segment is known to be written, its partition must restart from the stored log.
-            for ((partition, _), outcome) in segments.iter().zip(&outcomes) {
-                if *outcome != Ok(true) {
-                    self.loader.stop(*partition);
-                }
+            for (partition, _) in segments.iter().filter(|(partition, _)| !written.contains(&partition.number())) {
+                self.loader.stop(*partition);
             }
-            for outcome in outcomes {
-                outcome?;
-            }
+            outcome?;
         }
         Ok(has_written)
+    }
+
+    /// Adds the number of each partition whose segment is stored to `written`, also if others fail.
+    async fn append_bundled(
+        &self,
+        segments: &[(PartitionId, TableSegment)],
+        written: &mut Vec<u32>,
+    ) -> Result<(), ClassifiedError> {
+        let services = self.services;
+        let close = async |(partition, segment): &(PartitionId, TableSegment)| {
+            services.segment_logs.of_derived(*partition).close(segment.head.first, WRITE_TIMEOUT).await
+        };
+        let mut encoded = BTreeMap::new();
+        for ((partition, segment), is_closed) in segments.iter().zip(join_all(segments.iter().map(close)).await) {
+            if is_closed? {
+                let bytes = segment.encode(FormatLevel::BUNDLED_SEGMENTS).map_err(ClassifiedError::internal)?;
+                encoded.insert(partition.number(), EncodedSegment { head: segment.head.clone(), bytes });
+            }
+        }
+
+        crash::at(CrashPoint::BeforeDerivedSegment);
+        let outcomes = self.bundles.append(LaneId::of(services.me.node), &encoded, WRITE_TIMEOUT).await;
+        for bundle in outcomes.iter().flatten() {
+            crash::at(CrashPoint::AfterDerivedSegment);
+            services.announce(SegmentNotice::Bundle(self.source, bundle.id));
+            written.extend(&bundle.partitions);
+        }
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
+    }
+
+    /// Like [`Self::append_bundled`], with one object for each segment, which earlier releases can read.
+    async fn append_singly(
+        &self,
+        segments: &[(PartitionId, TableSegment)],
+        written: &mut Vec<u32>,
+    ) -> Result<(), ClassifiedError> {
+        let appends = segments.iter().map(|(partition, segment)| append(self.services, *partition, segment));
+        let outcomes = join_all(appends).await;
+        let stored = segments.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == Ok(true));
+        written.extend(stored.map(|((partition, _), _)| partition.number()));
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 }
 

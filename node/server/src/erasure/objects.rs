@@ -11,15 +11,18 @@
 //! log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_archive::PastError;
+use featuregrid_archive::compaction::HistoryCompactor;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_erasure::{ErasureFindings, ObjectPass, PassCheckpoints};
 use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::erasure::{Erasure, ErasureKey, ErasureProgress, RewriteCheckpoint};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -163,6 +166,12 @@ fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex)
     let checkpoint = stored.map_err(ClassifiedError::from)?.and_then(|stored| stored.checkpoint());
     // The path that an interrupted pass for this erasure has reached. An empty path starts from the beginning.
     let done = checkpoint.filter(|checkpoint| checkpoint.erasure == erasure).map(|checkpoint| checkpoint.path);
+
+    if services.plans.format_level() >= FormatLevel::MERGED_HISTORY {
+        let is_cancelled = &|| pass.is_cancelled.load(Ordering::Relaxed);
+        HistoryCompactor { store: pass.objects, runtime: pass.runtime, is_cancelled, on_deleted: &|_| {} }
+            .make_way_for(erasure)?;
+    }
 
     let save = |path| {
         if has_fill(&services.plans.history(), pass.history.latest().index) {

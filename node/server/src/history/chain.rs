@@ -6,22 +6,31 @@
 //!
 //! The *bookmark* is a small object that points at or shortly before the end of the chain, so that a writer can find
 //! the end without listing the files.
+//!
+//! Compaction frees the names of old files. So a writer whose end is on an earlier day also looks for a merged file.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
 use featuregrid_archive::checksums::check_footer;
+use featuregrid_archive::merged_file::find_merged;
+use featuregrid_base::clock;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
 use featuregrid_object_store::write::try_put;
 use featuregrid_protocol::codec::{self, CodecError};
-use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryFileName, HistoryLink};
+use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::{PartitionPosition, RecordFingerprint};
 
 use super::EventHistoryError;
 use super::file_builder::EncodedHistoryFile;
+
+/// How long an end on an earlier day is trusted. Compaction leaves files alone for longer, because `store.garbage_age` is
+/// at least five seconds.
+const OLD_END_TRUST: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct HistoryChain {
@@ -32,8 +41,8 @@ pub struct HistoryChain {
     end: HistoryLink,
     /// The last record before `end`, if it is known.
     pub(super) last: Option<RecordFingerprint>,
-    /// False if a file may have been appended at `end`.
-    is_end_known: bool,
+    /// When no file began at `end`; `None` if one may have been appended there.
+    end_seen_at: Option<Instant>,
     /// The version of the bookmark, if known.
     bookmark: Option<ObjectEtag>,
 }
@@ -53,7 +62,7 @@ impl HistoryChain {
         };
         let source = source.to_owned();
         let bookmark = Some(etag);
-        Ok(Some(Self { store, source, partition, end, last, is_end_known: false, bookmark }))
+        Ok(Some(Self { store, source, partition, end, last, end_seen_at: None, bookmark }))
     }
 
     /// Opens the chain of a partition, creating it at `begin` if it does not exist.
@@ -90,10 +99,10 @@ impl HistoryChain {
     /// # Errors
     /// The store does not answer, or a file is damaged.
     pub async fn follow(&mut self) -> Result<(), EventHistoryError> {
-        while !self.is_end_known {
+        while self.end_seen_at.is_none() {
             let key = self.key();
             match try_get(&*self.store, &key, None).await {
-                Ok(None) => self.is_end_known = true,
+                Ok(None) => self.pass_merged_file().await?,
                 Err(_) => return Err(EventHistoryError::UnknownOutcome(self.store.location())),
                 Ok(Some(object)) => {
                     let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.location(), why);
@@ -109,17 +118,50 @@ impl HistoryChain {
         Ok(())
     }
 
+    /// Makes the next [`Self::follow`] look again, if another writer's files at the known end could be merged by now.
+    pub(super) fn distrust_old_end(&mut self) {
+        if self.is_end_old() {
+            self.end_seen_at.take_if(|seen| seen.elapsed() >= OLD_END_TRUST);
+        }
+    }
+
+    fn is_end_old(&self) -> bool {
+        self.end.start().day < UtcDay::of(clock::wall())
+    }
+
+    /// Advances past the merged file that has replaced the next one. Without such a file, the chain ends here.
+    async fn pass_merged_file(&mut self) -> Result<(), EventHistoryError> {
+        let store = &*self.store;
+        let outage = || EventHistoryError::UnknownOutcome(store.location());
+        let merged = match self.is_end_old() {
+            true => find_merged(store, &self.next_file()).await.map_err(|_| outage())?,
+            false => None,
+        };
+        let Some(merged) = merged else {
+            self.end_seen_at = Some(Instant::now());
+            return Ok(());
+        };
+
+        let footer = merged.footer(store).await.map_err(|error| EventHistoryError::Store(error.into()))?;
+        if footer.to.start() <= self.end.start() {
+            let why = "it ends before the files that it replaces".to_owned();
+            return Err(EventHistoryError::Damaged(merged.key().path(), store.location(), why));
+        }
+        self.advance_past(&footer);
+        Ok(())
+    }
+
     /// Appends a file that begins at [`Self::end`]. Returns false, and writes nothing, if another writer was first.
     ///
     /// # Errors
     /// The outcome of the write is unknown; a later [`Self::follow`] resolves it.
     pub async fn append(&mut self, file: EncodedHistoryFile) -> Result<bool, EventHistoryError> {
         debug_assert_eq!(file.contents.from, self.end, "a file begins where the one before ends");
-        self.is_end_known = false;
+        self.end_seen_at = None;
         match try_put(&*self.store, &self.key(), file.bytes.into(), PutCondition::Absent).await {
             PutOutcome::Done(_) => {
                 self.advance_past(&file.contents);
-                self.is_end_known = true;
+                self.end_seen_at = Some(Instant::now());
                 self.advance_bookmark().await;
                 Ok(true)
             }

@@ -69,6 +69,8 @@ pub struct HistorySettings {
     pub interval: Span,
     /// The retention of files; unlimited if `None`.
     pub retention: Option<Span>,
+    /// How long after the end of a day its files are merged; never if `None`.
+    pub compact_after: Option<Span>,
 }
 
 /// The inputs and the output of the history writer.
@@ -366,10 +368,12 @@ impl WriterThread<'_> {
             return false;
         }
         let Some(source) = plan.source(partition.source()) else { return false };
-        let Ok(Some(chain)) =
-            self.runtime.block_on(HistoryChain::find(Arc::clone(store), source.stored_name(), partition))
-        else {
-            return false;
+        let chain = match self.runtime.block_on(HistoryChain::find(Arc::clone(store), source.stored_name(), partition))
+        {
+            Ok(Some(chain)) => chain,
+            // The other node gets as long to begin the chain as to continue it.
+            Ok(None) => return expected == 0,
+            Err(_) => return false,
         };
 
         let is_followed = chain.end().next >= expected;
@@ -472,6 +476,9 @@ impl WriterThread<'_> {
         partition: PartitionId,
         visibility: &VisibilityTracker,
     ) -> Result<bool, EventHistoryError> {
+        if visibility.next() > chain.end().next {
+            chain.distrust_old_end();
+        }
         // Move the chain's end past the files that are stored already, which another node may have appended.
         self.runtime.block_on(chain.follow())?;
         if visibility.next() <= chain.end().next || !self.may_write(partition) {

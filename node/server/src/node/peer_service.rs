@@ -6,13 +6,17 @@ use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_erasure::ErasureFindings;
+use featuregrid_protocol::derived::SegmentNotice;
 use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::usage::UsageRecord;
 
 use crate::backfill::NodeBackfills;
-use crate::cluster::peers::{PeerRequests, SinkQuery};
+use crate::cluster::peers::{CostReport, PeerRequests, SinkQuery};
+use crate::costs::ClusterCosts;
 use crate::erasure::ErasureService;
 use crate::ingest::reader::ReaderChannels;
+use crate::ingest::segment_logs::SegmentLogs;
 use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
 use crate::sinks::NodeSinks;
 use crate::tables::NodeTables;
@@ -26,6 +30,8 @@ pub(super) struct PeerService {
     pub(super) sinks: Arc<NodeSinks>,
     pub(super) usage: Arc<UsageTracker>,
     pub(super) erasures: Arc<ErasureService>,
+    pub(super) segment_logs: Arc<SegmentLogs>,
+    pub(super) costs: Arc<ClusterCosts>,
 }
 
 #[tonic::async_trait]
@@ -36,6 +42,14 @@ impl PeerRequests for PeerService {
 
     fn feed(&self, messages: Vec<FeedMessage>) {
         self.readers.route_messages(messages, |partition| self.router.progress().discovery_index(partition));
+    }
+
+    fn receive_notice(&self, notice: SegmentNotice) {
+        self.segment_logs.receive(notice);
+    }
+
+    fn receive_costs(&self, from: NodeId, report: CostReport) {
+        self.costs.receive(from, report);
     }
 
     async fn answer(&self, request: RemoteRequest) -> RemoteReply {

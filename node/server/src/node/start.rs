@@ -43,6 +43,8 @@ use crate::cluster::peers::PeerRequests;
 use crate::cluster::replicas::{self, InstallPacer, ReplicaContext};
 use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::{joining, ownership, peers};
+use crate::compaction::CompactionTask;
+use crate::costs::ClusterCosts;
 use crate::derived::DerivedSources;
 use crate::disk::eviction::EvictionFolder;
 use crate::erasure::ErasureService;
@@ -82,7 +84,8 @@ use crate::usage::UsageTracker;
 /// another.
 const SHARDS_PER_CORE: usize = 4;
 /// The history settings for the sources that need a history although the event history is disabled.
-const MINIMAL_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds(300), retention: None };
+const MINIMAL_HISTORY: HistorySettings =
+    HistorySettings { interval: Span::seconds(300), retention: None, compact_after: None };
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
@@ -206,6 +209,13 @@ impl Node {
             },
             interval: GarbageSettings::with_age(settings.garbage_age).every,
         };
+        let costs = ClusterCosts::new(Arc::clone(&services));
+        let compaction = Arc::new(CompactionTask {
+            services: Arc::clone(&services),
+            costs: Arc::clone(&costs),
+            history: settings.history,
+            garbage: GarbageSettings::with_age(settings.garbage_age),
+        });
         let health = Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(plans), Arc::clone(objects)));
         let usage = UsageTracker::new(Arc::clone(&services));
         let backfills = NodeBackfills::new(Arc::clone(&services), settings.backfill_rate);
@@ -246,6 +256,8 @@ impl Node {
             sinks: Arc::clone(&sinks),
             usage: Arc::clone(&usage),
             erasures: Arc::clone(&erasures),
+            segment_logs: Arc::clone(&services.segment_logs),
+            costs: Arc::clone(&costs),
         });
         if let Some(members) = cluster_members {
             members.accept(Arc::downgrade(&peer_service));
@@ -264,7 +276,7 @@ impl Node {
             };
             first_to_stop.push(retention.start());
             first_to_stop.extend(derived.start());
-            first_to_stop.extend([erasures.start(), janitor.start()]);
+            first_to_stop.extend([erasures.start(), janitor.start(), compaction.start(), costs.start()]);
         }
         let clock_check = ClockCheck::default();
         tasks.extend([
@@ -298,6 +310,8 @@ impl Node {
             sinks,
             health,
             usage,
+            costs,
+            compaction,
             erasures,
             _peer_service: peer_service,
             stop: context.stop,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_archive::catalog::PartitionHistory;
-use featuregrid_archive::reader::{HistoryScan, ReadAhead, ScanLength};
+use featuregrid_archive::reader::{HistoryFiles, HistoryScan, ScanLength};
 use featuregrid_archive::{CheckedHistoryFile, ListedHistoryFile, PastError};
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
@@ -72,10 +72,7 @@ impl<'a> PastReader<'a> {
     /// Prefetches and checks these files, and returns one result for each.
     pub(crate) fn fetch(&self, files: Vec<ListedHistoryFile>) -> FetchedFiles<'a> {
         let Self { store, runtime, is_cancelled, .. } = *self;
-        Box::new(ReadAhead::new(store, runtime, files.into_iter()).map(move |(listed, found)| {
-            check(is_cancelled)?;
-            listed.check_found(&**store, found?)
-        }))
+        Box::new(HistoryFiles::new(store, runtime, files.into_iter()).map(move |file| check(is_cancelled).and(file)))
     }
 
     pub(crate) fn read_history(

@@ -71,6 +71,7 @@ impl AdminService {
         warnings.extend(copies.iter().filter_map(|(source, copies)| Some(copies.warning(plan.source(*source)?))));
         warnings.extend(skipped_records(&self.node.plans, &self.node.progress));
         warnings.extend(shared_plain_keys(plan));
+        warnings.extend(self.node.compaction.warning());
         if let Some(access) = &self.access {
             warnings.extend(access.unshared_places(&self.node.plans.places()));
         }
@@ -79,7 +80,7 @@ impl AdminService {
 }
 
 /// Encodes the usage and cost of the object store.
-fn store(StoreStatus { location, usage }: StoreStatus) -> v1::StoreStatus {
+fn store(StoreStatus { location, usage }: StoreStatus, cluster: Option<v1::ClusterCosts>) -> v1::StoreStatus {
     // `ANSWERS` names the request and the outcome of each counter in `outcomes`.
     let counted = ANSWERS.iter().zip(usage.outcomes).filter(|(_, count)| *count > 0);
     let requests = counted.map(|((request, outcome), count)| v1::StoreRequests {
@@ -100,6 +101,7 @@ fn store(StoreStatus { location, usage }: StoreStatus) -> v1::StoreStatus {
         dollars: usage.prices.map(|prices| prices.dollars(&usage.total)),
         dollars_per_month: usage.prices.and_then(|prices| prices.monthly(&usage)),
         prices: usage.prices.map_or_else(String::new, |prices| prices.name().to_owned()),
+        cluster,
     }
 }
 
@@ -254,7 +256,7 @@ impl Admin for AdminService {
             accounting_holds: state.accounting_holds,
             freshness_micros_p50: freshness_micros(50),
             freshness_micros_p99: freshness_micros(99),
-            store: Some(store(state.store)),
+            store: Some(store(state.store, self.node.costs.summary())),
             durability: Some(durability(&self.node, state.durability)),
             recovery: Some(recovery(state.recovery)),
             history: state.history.as_ref().map(history),

@@ -133,6 +133,7 @@ pub async fn copy_store(
         };
         let CopiedRound { objects, dated, coverage } = round;
         let mut unused = dated.unused;
+        unused.extend(dated.merged);
         unused.extend(&transfer.present() - &objects);
         // Verify the copy as it will be after the cleanup, before deleting anything.
         let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
@@ -293,7 +294,7 @@ async fn copy_remaining(
     };
     let mut pending: Vec<ListedObject> = listing.into_iter().filter(is_pending).collect();
     // Segments are copied first: they are deleted an hour after they were consumed, and all other objects much later.
-    pending.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
+    pending.sort_by_key(|listed| !listed.key.has_segments());
 
     let copies = pending.iter().map(|listed| transfer.update(listed, transfer.copied_bytes(&listed.key), rewrites));
     let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;

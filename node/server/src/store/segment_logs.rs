@@ -7,19 +7,23 @@
 //! Two kinds of readers need the segments. Each key range continues at the offset in the *manifest* of its snapshot,
 //! and the event history continues at its *bookmark*.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_archive::reader::ReadAhead;
-use featuregrid_archive::segments::SegmentLog;
+use featuregrid_archive::segments::{SegmentLog, SourceBundles, damaged};
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_files::stored::control_log::StoredCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list};
-use featuregrid_protocol::codec;
+use featuregrid_protocol::codec::{self, CodecError};
+use featuregrid_protocol::derived::BundleHead;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::HistoryBookmark;
-use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::SourceKind;
 use featuregrid_protocol::table_log::TableSegment;
 use futures_util::future::try_join_all;
@@ -30,6 +34,7 @@ use tokio::runtime::Handle;
 pub(super) struct NeededRecords {
     log: SegmentLog,
     log_name: String,
+    is_derived: bool,
     /// The lowest offset at which a snapshot or the history continues.
     from: Offset,
     /// The highest such offset, which the log must have reached.
@@ -59,8 +64,11 @@ impl NeededRecords {
                 SourceKind::Events => {}
                 SourceKind::Table(_) | SourceKind::ChangingRows(..) => add(SegmentLog::new(Arc::clone(store), id)),
                 SourceKind::Derived(derived) => {
+                    let bundles = SourceBundles::new(Arc::clone(store), id);
+                    let is_always_bundled = control_log.history.has_always_had(id, FormatLevel::BUNDLED_SEGMENTS);
+                    bundles.is_always_bundled.store(is_always_bundled, Ordering::Relaxed);
                     for parent in roots.iter().filter(|partition| partition.source() == derived.parent) {
-                        add(SegmentLog::derived(Arc::clone(store), parent.in_source(id)));
+                        add(SegmentLog::derived(&bundles, parent.in_source(id)));
                     }
                 }
             }
@@ -88,6 +96,7 @@ impl NeededRecords {
         let snapshot_offsets = manifests.map(|manifest| manifest.positions.get(&log.partition).map_or(0, |at| at.next));
         let offsets: Vec<Offset> = snapshot_offsets.chain(history_offset).collect();
         Ok(Self {
+            is_derived: control_log.served().sources.derived(log.partition.source()).is_some(),
             log,
             log_name,
             from: offsets.iter().copied().min().unwrap_or(0),
@@ -104,41 +113,106 @@ pub(super) async fn lost_end(needed: &NeededRecords) -> Option<String> {
     (end < needed.until).then(|| log.lost_segment(&needed.log_name, end, end).to_string())
 }
 
-/// Decodes all segments, and checks that those which are needed form a chain. Returns their number.
+/// The offsets of a stored segment.
+struct StoredSegment {
+    first: Offset,
+    /// `None` if the segment is damaged.
+    end: Option<Offset>,
+}
+
+/// The segments in the bundles of one source.
+#[derive(Default)]
+struct BundledSegments {
+    by_partition: BTreeMap<u32, Vec<StoredSegment>>,
+    /// Whether a bundle has a damaged index, so that it may fill any gap.
+    has_unknown: bool,
+}
+
+/// Decodes all segments, and checks that those which are needed form chains. Returns their number.
 pub(super) async fn verify_segments(
     store: &Arc<dyn ObjectStore>,
-    needed: &NeededRecords,
+    logs: &[NeededRecords],
     on_damage: &mut dyn FnMut(String),
 ) -> Result<u64, StoreTimeoutError> {
-    let log = &needed.log;
-    // The offset at which the next segment must start; `None` after a damaged segment, whose end is not known.
-    let mut next = Some(needed.from);
-    let mut segments = 0;
+    let mut count = 0;
+    for of_source in logs.chunk_by(|one, other| one.log.partition.source() == other.log.partition.source()) {
+        let mut bundled = match of_source[0].is_derived {
+            true => read_bundles(store, of_source[0].log.partition.source(), on_damage).await?,
+            false => BundledSegments::default(),
+        };
+        // The loss of one bundle leaves a gap in each of its partitions.
+        let mut losses = BTreeSet::new();
+        for needed in of_source {
+            let mut segments = read_singles(store, &needed.log, on_damage).await?;
+            segments.extend(bundled.by_partition.remove(&needed.log.partition.number()).unwrap_or_default());
+            count += segments.iter().filter(|segment| segment.end != Some(segment.first)).count() as u64;
+
+            losses.extend(lost_end(needed).await);
+            for gap in gaps(segments, needed.from).into_iter().filter(|_| !bundled.has_unknown) {
+                // A listing may lack a segment that was written during it, so confirm the gap.
+                if matches!(needed.log.segment_with(gap.start).await, Ok(None)) {
+                    losses.insert(needed.log.lost_segment(&needed.log_name, gap.start, gap.end).to_string());
+                }
+            }
+        }
+        losses.into_iter().for_each(&mut *on_damage);
+    }
+    Ok(count)
+}
+
+/// The offsets from `needed_from` on that lie before a segment, and in none.
+fn gaps(mut segments: Vec<StoredSegment>, needed_from: Offset) -> Vec<Range<Offset>> {
+    segments.sort_by_key(|segment| (segment.first, segment.end));
+    let mut gaps = Vec::new();
+    let mut next = Some(needed_from);
+    for StoredSegment { first, end } in segments {
+        gaps.extend(next.filter(|expected| *expected < first).map(|expected| expected..first));
+        next = end.map(|end| end.max(needed_from));
+    }
+    gaps
+}
+
+async fn read_singles(
+    store: &Arc<dyn ObjectStore>,
+    log: &SegmentLog,
+    on_damage: &mut dyn FnMut(String),
+) -> Result<Vec<StoredSegment>, StoreTimeoutError> {
+    let mut segments = Vec::new();
     let mut stored = ReadAhead::new(store, &Handle::current(), list(&**store, log.prefix()).await?.into_iter());
     while let Some((listed, found)) = stored.fetch_next().await {
         let (ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first)) = listed.key else { continue };
-        // A listing may lack a segment that was written during it, so confirm a gap by fetching one byte.
-        if let Some(expected) = next
-            && expected < first
-            && get(&**store, &log.key(expected), Some(0..1)).await?.is_none()
-        {
-            on_damage(log.lost_segment(&needed.log_name, expected, first).to_string());
-        }
-
         let Some(object) = found? else { continue };
-        segments += 1;
-        match TableSegment::decode(&object.bytes) {
-            // A gap before `needed.from` is harmless.
-            Ok(segment) => next = Some(segment.head.end.max(needed.from)),
-            Err(error) => {
-                next = None;
-                on_damage(log.damaged(&listed.key, &error).to_string());
-            }
-        }
-    }
-
-    if let Some(loss) = lost_end(needed).await {
-        on_damage(loss);
+        let decoded = TableSegment::decode(&object.bytes);
+        let decoded = decoded.inspect_err(|error| on_damage(damaged(&**store, &listed.key, error).to_string()));
+        segments.push(StoredSegment { first, end: decoded.ok().map(|segment| segment.head.end) });
     }
     Ok(segments)
+}
+
+async fn read_bundles(
+    store: &Arc<dyn ObjectStore>,
+    source: SourceId,
+    on_damage: &mut dyn FnMut(String),
+) -> Result<BundledSegments, StoreTimeoutError> {
+    let mut bundled = BundledSegments::default();
+    let listed = list(&**store, ObjectPrefix::bundles(source)).await?;
+    let mut stored = ReadAhead::new(store, &Handle::current(), listed.into_iter());
+    while let Some((listed, found)) = stored.fetch_next().await {
+        let Some(object) = found? else { continue };
+        if let Err(error) = bundled.add(&object.bytes) {
+            on_damage(damaged(&**store, &listed.key, &error).to_string());
+        }
+    }
+    Ok(bundled)
+}
+
+impl BundledSegments {
+    fn add(&mut self, bundle: &[u8]) -> Result<(), CodecError> {
+        let head = BundleHead::decode(bundle).inspect_err(|_| self.has_unknown = true)?;
+        for segment in &head.segments {
+            let stored = StoredSegment { first: segment.offsets.start, end: Some(segment.offsets.end) };
+            self.by_partition.entry(segment.partition).or_default().push(stored);
+        }
+        head.segments.iter().try_for_each(|segment| segment.within(bundle).and_then(TableSegment::decode).map(drop))
+    }
 }

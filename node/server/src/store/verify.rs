@@ -78,9 +78,7 @@ pub async fn verify_store(
 
     verify_records(&**store, &mut report).await?;
     if let Some(cluster) = cluster {
-        for needed in NeededRecords::all(store, &cluster).await? {
-            verified.segments += verify_segments(store, &needed, &mut report).await?;
-        }
+        verified.segments = verify_segments(store, &NeededRecords::all(store, &cluster).await?, &mut report).await?;
         for damage in verify_past(store, cluster.log.served(), skipped).await? {
             report(damage.to_string());
         }

@@ -22,7 +22,7 @@ use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::{background, clock};
 use featuregrid_files::import::DiskSort;
 use featuregrid_object_store::write::create;
-use featuregrid_protocol::derived::RecordPlace;
+use featuregrid_protocol::derived::{RecordPlace, SegmentNotice};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SEGMENT_BYTES;
@@ -206,6 +206,7 @@ impl LoaderPorts for NodePorts<'_> {
             WriteVerdict::Done { .. } | WriteVerdict::Lost { .. } => {
                 crash::at(CrashPoint::AfterSegment);
                 self.log.add(segment.head.clone());
+                self.services.announce(SegmentNotice::Table(self.source, segment.head.end));
                 Ok(None)
             }
         }

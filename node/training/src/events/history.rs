@@ -9,10 +9,10 @@ use std::path::Path;
 
 use featuregrid_actors::training::PartitionStart;
 use featuregrid_archive::catalog::PartitionExtent;
-use featuregrid_archive::reader::ReadAhead;
+use featuregrid_archive::reader::HistoryFiles;
 use featuregrid_archive::{HistoryReader, ListedHistoryFile};
 use featuregrid_files::event_files::{EventFeed, LeftOutOfFile, LeftOutRecords};
-use featuregrid_protocol::history::HistoryLink;
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::SourcePlan;
@@ -88,14 +88,14 @@ impl HistoryGroup {
         }
 
         let (store, runtime) = reader.store();
-        let files = ReadAhead::new(store, runtime, self.files.iter().cloned());
+        let files = HistoryFiles::new(store, runtime, self.files.iter().cloned());
         let mut reported_gap = None;
         let mut previous_end = match &self.previous {
             Some(file) => Some(reader.footer(file)?.to),
             None => None,
         };
-        for (at, (listed, found)) in files.enumerate() {
-            let file = listed.check_found(&**store, found?)?;
+        for (at, file) in files.enumerate() {
+            let file = file?;
             let footer = file.footer;
             // A later group continues from its first footer. The previous group has checked for a gap before it.
             if at == 0 && !is_first_group {
@@ -104,18 +104,17 @@ impl HistoryGroup {
             } else {
                 self.check_gap(reader, previous_end.as_ref(), Some(&footer.from), feed)?;
             }
-            self.report_resume_gaps(footer.from.next..footer.to.next, &mut reported_gap, feed)?;
+            let originals = file.original_footers();
+            for original in &originals {
+                self.report_resume_gaps(original.from.next..original.to.next, &mut reported_gap, feed)?;
+            }
             // The file is a placeholder for records that never reached the history.
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
                 self.report_missing(Path::new(&file.location), footer.to.next, footer.to.max, cause, feed)?;
             }
-            // An import makes up for the records of its time.
-            let imported_until = self.source(feed).past.import.as_ref().map(ImportedPast::until);
-            let is_imported = imported_until.is_some_and(|until| footer.to.max.max(footer.to.logged) < until);
-            let records = LeftOutRecords { late: footer.late, unusable: footer.dead_lettered };
-            if !is_imported && records != LeftOutRecords::default() {
-                feed.left_out(LeftOutOfFile { partition, offsets: footer.from.next..footer.to.next, records })?;
+            for original in &originals {
+                self.report_left_out(original, feed)?;
             }
             previous_end = Some(footer.to);
             file.send(partition.source(), feed)?;
@@ -127,6 +126,18 @@ impl HistoryGroup {
             self.report_resume_gaps(next..Offset::MAX, &mut reported_gap, feed)?;
         }
         self.check_gap_after_group(reader, previous_end.as_ref(), feed)
+    }
+
+    /// Reports the late and the unusable records of a file.
+    fn report_left_out(&self, footer: &HistoryFileMetadata, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
+        // An import makes up for the records of its time.
+        let imported_until = self.source(feed).past.import.as_ref().map(ImportedPast::until);
+        let is_imported = imported_until.is_some_and(|until| footer.to.max.max(footer.to.logged) < until);
+        let records = LeftOutRecords { late: footer.late, unusable: footer.dead_lettered };
+        if is_imported || records == LeftOutRecords::default() {
+            return Ok(());
+        }
+        feed.left_out(LeftOutOfFile { partition: self.partition, offsets: footer.from.next..footer.to.next, records })
     }
 
     /// Reports the events that the source has lost up to the end of `offsets`, unless they were `reported`. The maximum

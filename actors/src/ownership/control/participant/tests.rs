@@ -227,7 +227,19 @@ fn damaged_entry_is_reported_and_not_skipped() {
     let out = answer(&mut participant, ms(300), &found(&read, &ControlDecision::Aborted, 2));
     let error = CodecError::Kind { name: "control entry", found: 4 };
     assert_eq!(other_effects(&out), [OwnershipEffect::Damaged { key: ObjectKey::Control(ControlIndex(1)), error }]);
-    assert_eq!(requested_keys(&mut participant, ms(600)), [ObjectKey::Control(ControlIndex(1))]);
+    assert_eq!(requested_keys(&mut participant, ms(1300)), [ObjectKey::Control(ControlIndex(1))]);
+}
+
+#[test]
+fn next_entry_is_polled_once_a_second_and_sooner_after_an_outage() {
+    let mut participant = watching();
+    let read = request(&at(&mut participant, ms(300)));
+    answer(&mut participant, ms(300), &StoreReply::Get { id: read.id(), outcome: GetOutcome::Absent });
+    assert_eq!(requested_keys(&mut participant, ms(1299)), []);
+
+    let read = request(&at(&mut participant, ms(1300)));
+    answer(&mut participant, ms(1300), &StoreReply::Get { id: read.id(), outcome: GetOutcome::Unavailable });
+    assert_eq!(requested_keys(&mut participant, ms(1500)), [ObjectKey::Control(ControlIndex(1))]);
 }
 
 #[test]

@@ -10,9 +10,11 @@ use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_erasure::ErasureFindings;
+use featuregrid_object_store::causes::CauseUsage;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec::{FingerprintList, StoredRecord, known_fingerprints};
+use featuregrid_protocol::derived::SegmentNotice;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
@@ -77,6 +79,18 @@ pub(super) enum PeerMessage {
     VerifiedTime(Timestamp),
     /// Several messages of protocol A. Format level 4.
     FeedBundle(Vec<FeedMessage>),
+    /// The sender has written a segment. Format level 5.
+    Segment(SegmentNotice),
+    /// Format level 5.
+    Costs(CostReport),
+}
+
+/// What a node contributes to the costs that `featuregrid status` shows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CostReport {
+    pub requests: CauseUsage,
+    /// The estimated number of history files if the sender is the coordinator and recommends compaction, or else 0.
+    pub history_files: u64,
 }
 
 /// A message with its sender.

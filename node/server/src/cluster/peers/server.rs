@@ -9,9 +9,10 @@ use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_base::clock;
 use featuregrid_erasure::ErasureFindings;
 use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::derived::SegmentNotice;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::ids::{NodeId, Nonce};
 use featuregrid_protocol::usage::UsageRecord;
 use featuregrid_protocol::wire::peer::peer_server::{Peer, PeerServer as Service};
 use featuregrid_protocol::wire::peer::{Heard, Sealed};
@@ -20,8 +21,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::membership::Membership;
 use super::message::{
-    Envelope, LeaseBytes, LeaseQuery, NodeFindings, PeerMessage, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes,
-    SupportedLevel,
+    CostReport, Envelope, LeaseBytes, LeaseQuery, NodeFindings, PeerMessage, SearchedKeys, SinkQuery, SinkStatuses,
+    SnapshotSizes, SupportedLevel,
 };
 use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
@@ -59,6 +60,8 @@ pub trait PeerRequests: Send + Sync {
     fn router(&self) -> &ReadRouter;
     /// Receives decoded rows, and related messages, from the nodes that read the log.
     fn feed(&self, messages: Vec<FeedMessage>);
+    fn receive_notice(&self, notice: SegmentNotice);
+    fn receive_costs(&self, from: NodeId, report: CostReport);
     async fn answer(&self, request: RemoteRequest) -> RemoteReply;
     fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus>;
     fn backfill(&self) -> BackfillProgress;
@@ -203,6 +206,16 @@ impl SealedCalls {
             (PeerMessage::FeedBundle(messages), _) => {
                 if let Some(node) = self.requests.get() {
                     node.feed(messages);
+                }
+            }
+            (PeerMessage::Segment(notice), _) => {
+                if let Some(node) = self.requests.get() {
+                    node.receive_notice(notice);
+                }
+            }
+            (PeerMessage::Costs(report), _) => {
+                if let Some(node) = self.requests.get() {
+                    node.receive_costs(from.node, report);
                 }
             }
             (PeerMessage::Ownership { .. } | PeerMessage::Transfer { .. } | PeerMessage::SnapshotNow, None) => {}

@@ -34,4 +34,18 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             help: "Retention of these Parquet files",
         }),
     },
+    SettingSpec {
+        name: "history.compact_after",
+        kind: SettingKind::DurationOr("off", Span::seconds(3600), limits::DURATION_MAX),
+        default: Some("off"),
+        meaning: "Time after the end of a day at which the files of each partition for that day are merged. While that \
+            happens, other tools can briefly see a row twice. Has no effect if history.every is off.",
+        range: "1h to 36500d, or off",
+        flag: Some(SettingFlag {
+            name: "--history-compact-after",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Merge the Parquet files of a day this long after its end, or off",
+        }),
+    },
 ];

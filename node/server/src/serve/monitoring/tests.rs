@@ -115,7 +115,11 @@ fn event(at: Timestamp, kind: &str) -> NewRecord {
 }
 
 fn settings(data: DataDir, log: &EmbeddedLog) -> NodeSettings {
-    let history = HistorySettings { interval: featuregrid_protocol::time::Span::seconds(3600), retention: None };
+    let history = HistorySettings {
+        interval: featuregrid_protocol::time::Span::seconds(3600),
+        retention: None,
+        compact_after: None,
+    };
     let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), Arc::new(data), 16);
     NodeSettings { memory_budget: 1 << 30, history: Some(history), ..settings }
 }

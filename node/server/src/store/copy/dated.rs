@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_archive::catalog::folders::{DATED, day_folders, list_folders};
 use featuregrid_archive::catalog::{LISTINGS_MAX, SourceHistory};
+use featuregrid_archive::merged_file::{find_merged, remove_replaced};
 use featuregrid_protocol::history::{HistoryCoverage, HistoryFileName, HistoryFileStart, HistoryStarts};
 use featuregrid_protocol::plan::Plan;
 use futures_util::future::try_join;
@@ -24,6 +25,16 @@ pub(super) struct DatedFiles {
     pub(super) count: u64,
     /// The files of the target that do not belong to the copy.
     pub(super) unused: Vec<ObjectKey>,
+    /// Further such files, whose records the copy has in merged files.
+    pub(super) merged: Vec<ObjectKey>,
+}
+
+enum BatchOutcome {
+    Complete,
+    /// Compaction has replaced listed files, so the batch must be listed again.
+    Merged,
+    /// The round must be repeated.
+    Outdated,
 }
 
 impl DatedFiles {
@@ -35,7 +46,7 @@ impl DatedFiles {
             let name = source.stored_name();
             histories.insert(name.to_owned(), SourceHistory::open(&transfer.source, name, Some(plan)).await?);
         }
-        Ok(Self { histories, oldest: BTreeMap::new(), count: 0, unused: Vec::new() })
+        Ok(Self { histories, oldest: BTreeMap::new(), count: 0, unused: Vec::new(), merged: Vec::new() })
     }
 
     /// Transfers the files. `verified` tells how far an earlier run has checked the history. Returns `false` if a
@@ -54,9 +65,12 @@ impl DatedFiles {
         }
 
         for batch in Vec::from_iter(folders).chunks(LISTINGS_MAX) {
-            let is_complete = self.copy_folders(transfer, rewrites, verified, batch).await?;
-            if !is_complete {
-                return Ok(false);
+            loop {
+                match self.copy_folders(transfer, rewrites, verified, batch).await? {
+                    BatchOutcome::Complete => break,
+                    BatchOutcome::Merged => {}
+                    BatchOutcome::Outdated => return Ok(false),
+                }
             }
         }
         Ok(true)
@@ -69,10 +83,17 @@ impl DatedFiles {
         rewrites: &RewriteWindow,
         verified: &HistoryCoverage,
         batch: &[ObjectPrefix],
-    ) -> anyhow::Result<bool> {
+    ) -> anyhow::Result<BatchOutcome> {
         let (mut originals, copies) =
             try_join(list_folders(&*transfer.source, batch), list_folders(&*transfer.target, batch)).await?;
+        originals.sort_by(|one, other| one.key.cmp(&other.key));
+        remove_replaced(&mut originals, |listed| history_name(&listed.key));
         originals.retain(|listed| self.includes(&listed.key));
+        let names = originals.iter().filter_map(|listed| history_name(&listed.key));
+        let merged = Vec::from_iter(names.filter(|name| name.last_original.is_some()).cloned());
+        if merged.iter().any(|name| self.reaches_beyond_end(name)) {
+            return Ok(BatchOutcome::Outdated);
+        }
         let mut copied_sizes: BTreeMap<ObjectKey, u64> =
             copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
 
@@ -89,11 +110,14 @@ impl DatedFiles {
         // For each original, `false` means that it was deleted after the listing.
         let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
 
+        let mut gone = originals.iter().zip(&found).filter(|(_, was_found)| !**was_found);
+        if let Some(name) = gone.find_map(|(listed, _)| history_name(&listed.key)) {
+            let is_merged = find_merged(&*transfer.source, name).await?.is_some();
+            return Ok(if is_merged { BatchOutcome::Merged } else { BatchOutcome::Outdated });
+        }
+
         for (listed, was_found) in originals.into_iter().zip(found) {
             if let ObjectKey::History(name) = &listed.key {
-                if !was_found {
-                    return Ok(false);
-                }
                 self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start());
             }
             if was_found {
@@ -102,8 +126,20 @@ impl DatedFiles {
             }
         }
         // The remaining files have no original.
-        self.unused.extend(copied_sizes.into_keys());
-        Ok(true)
+        for key in copied_sizes.into_keys() {
+            let is_merged = history_name(&key).is_some_and(|name| {
+                let next_merged = merged.get(merged.partition_point(|earlier| earlier < name));
+                next_merged.is_some_and(|merged| merged.replaces(name))
+            });
+            if is_merged { self.merged.push(key) } else { self.unused.push(key) }
+        }
+        Ok(BatchOutcome::Complete)
+    }
+
+    /// Whether a merged file has records that were written after `open`, and that the copied logs may lack.
+    fn reaches_beyond_end(&self, merged: &HistoryFileName) -> bool {
+        let from = merged.last_original.unwrap_or(merged.from);
+        !self.includes(&ObjectKey::History(HistoryFileName { from, ..merged.clone() }))
     }
 
     /// Whether a file belongs to the copy: any sink file, or a history file within the ends that `open` has recorded.
@@ -128,6 +164,10 @@ impl DatedFiles {
             }
         }
     }
+}
+
+fn history_name(key: &ObjectKey) -> Option<&HistoryFileName> {
+    if let ObjectKey::History(name) = key { Some(name) } else { None }
 }
 
 fn is_verified(file: &HistoryFileName, verified: &HistoryCoverage) -> bool {

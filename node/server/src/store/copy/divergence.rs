@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_archive::catalog::{PartitionHistory, REQUESTS_MAX, SourceHistory};
+use featuregrid_archive::merged_file::find_merged;
 use featuregrid_archive::{ListedHistoryFile, PastError};
 use featuregrid_object_store::bulk::list_page;
 use featuregrid_object_store::object::ObjectStore;
@@ -50,7 +51,9 @@ async fn diverged_file(original: &SourceHistory, copied: &PartitionHistory) -> a
     }
 
     let listed = original.files(newest.name.from..newest.name.from + 1).await?.find(|file| file.name == newest.name);
-    let Some(listed) = listed else { return Ok(Some(newest.key())) };
+    // If the source has merged the file, it can still be read under its own name.
+    let is_merged = listed.is_none() && find_merged(&*original.store, &newest.name).await?.is_some();
+    let Some(listed) = listed.or_else(|| is_merged.then(|| newest.clone())) else { return Ok(Some(newest.key())) };
     // An erasure changes the content of a file, but not the offsets and times at which it begins and ends.
     let bounds = async |file: &ListedHistoryFile, history: &PartitionHistory| match file.footer(&*history.store).await {
         Ok(footer) => Ok(Some((footer.from, footer.to))),
@@ -69,6 +72,7 @@ fn newest_segments(present: &[ListedObject]) -> BTreeMap<ObjectPrefix, &ObjectKe
         let log = match key {
             ObjectKey::Segment(source, _) => ObjectPrefix::Segments(*source),
             ObjectKey::DerivedSegment(partition, _) => ObjectPrefix::DerivedSegments(*partition),
+            ObjectKey::Bundle(source, id) => ObjectPrefix::lane(*source, id.lane),
             _ => continue,
         };
         let known = newest.entry(log).or_insert(key);

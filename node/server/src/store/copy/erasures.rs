@@ -71,7 +71,7 @@ impl RewriteWindow {
     pub(super) fn includes(&self, object: &ListedObject) -> bool {
         // Segments always count. If the source is itself a restored copy, they were written before its control log, and
         // so look older than any erasure.
-        let is_segment = matches!(object.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..));
+        let is_segment = object.key.has_segments();
         // Only an object that is younger than the erasure can have been rewritten by it. The object may come from a
         // later listing, so the erasure's age is brought up to date first.
         let elapsed = Span::from(self.listing_began.elapsed());
@@ -89,7 +89,7 @@ pub(super) async fn have_overtaken(
     copied: &[Manifest],
     objects: &BTreeSet<ObjectKey>,
 ) -> anyhow::Result<bool> {
-    if !objects.iter().any(|key| matches!(key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..))) {
+    if !objects.iter().any(ObjectKey::has_segments) {
         return Ok(false);
     }
 

@@ -7,7 +7,7 @@ use featuregrid_server::history::HistorySettings;
 
 use super::*;
 
-const HOURLY: HistorySettings = HistorySettings { interval: Span::seconds(3600), retention: None };
+const HOURLY: HistorySettings = HistorySettings { interval: Span::seconds(3600), retention: None, compact_after: None };
 
 impl Fixture {
     fn settings_with_history(&self) -> NodeSettings {

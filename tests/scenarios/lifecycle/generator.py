@@ -35,6 +35,7 @@ from .actions import (
     Erase,
     EraseDuringBackfill,
     Late,
+    Midnight,
     OnTime,
     PushRows,
     Restart,
@@ -46,7 +47,7 @@ from .actions import (
 )
 from .actions.checkouts import AddCheckouts
 from .actions.clients import ClientRead
-from .actions.janitor import AgeStore, AwaitJanitor, ForgetNode, KeepLog
+from .actions.janitor import AgeHistory, AgeStore, AwaitCompaction, AwaitJanitor, ForgetNode, KeepLog
 from .actions.restores import AddDeliveries
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
@@ -227,6 +228,19 @@ class WithJanitor(WithErasures):
         # Orders share their topic with events. Once it is trimmed, `apply` refuses to add them again.
         aged[middle:middle] = [ForgetNode()] if AddOrders() in steps else [KeepLog(), ForgetNode()]
         return [*aged[:-2], AwaitJanitor(), *aged[-2:], CopyStore(), AwaitJanitor(snapshot=False)]
+
+
+class WithCompaction(WithJanitor):
+    """The same sequences, in which a day with several history files ends after every third step."""
+
+    @staticmethod
+    def completed(steps):
+        aged = []
+        for number, step in enumerate(WithErasures.completed(steps)):
+            aged.append(step)
+            if number % 3 == 2:
+                aged += [AgeHistory(), Midnight(), OnTime()]
+        return [*aged[:-2], CopyStore(), AwaitCompaction(), *aged[-2:], CopyStore()]
 
 
 def add_rule(machine_class, action, name):

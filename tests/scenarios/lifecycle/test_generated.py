@@ -56,6 +56,7 @@ from .generator import (
     WithChanges,
     WithCheckouts,
     WithClients,
+    WithCompaction,
     WithErasures,
     WithJanitor,
     WithLookups,
@@ -67,6 +68,7 @@ from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
 SHORT_STEPS = {WithCheckouts: 14, WithErasures: 15, WithClients: 12, WithJanitor: 10, WithSources: 12, WithRestores: 12}
+SHORT_STEPS[WithCompaction] = 10
 
 
 @pytest.mark.quick
@@ -120,6 +122,12 @@ def test_orders_outlast_each_change(request, form):
 def test_janitor_deletes_nothing_that_is_needed(request, form, nodes, seeds):
     counts = run_seeds(request.getfixturevalue(form), seeds, length=10, nodes=nodes, width=4, machine=WithJanitor)
     assert counts["deleted object in table/"]
+
+
+@pytest.mark.parametrize("form, nodes, seeds", [("one_node", 1, range(1000, 1004)), ("three_nodes", 3, [1002])])
+def test_compaction_loses_and_repeats_no_event(request, form, nodes, seeds):
+    counts = run_seeds(request.getfixturevalue(form), seeds, length=10, nodes=nodes, width=4, machine=WithCompaction)
+    assert counts["merged file"]
 
 
 @pytest.mark.parametrize("form, nodes, seeds", [("kafka_node", 1, range(1000, 1004)), ("three_nodes", 3, [1002])])
@@ -189,6 +197,7 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
         pytest.param("one_node", 1, WithCheckouts, "0..100", 4, id="checkouts"),
         pytest.param("one_node", 1, WithErasures, "0..300", 6, id="erasure"),
         pytest.param("one_node", 1, WithJanitor, "0..100", 6, id="janitor"),
+        pytest.param("one_node", 1, WithCompaction, "0..100", 6, id="compaction"),
         pytest.param("one_node", 1, WithClients, "0..100", 4, id="clients"),
         pytest.param("kafka_node", 1, WithSources, "0..100", 6, id="sources"),
         pytest.param("three_nodes", 3, WithSources, "0..10", 2, id="moves"),

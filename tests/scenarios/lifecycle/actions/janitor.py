@@ -37,10 +37,7 @@ class AgeStore(Action):
             deployment.call("WaitDurable")
         deployment.note("#", "the stored objects become two days older")
         world.aged_objects |= stored(deployment, SWEPT)
-        for name in stored(deployment, ("control", *SWEPT)):
-            with contextlib.suppress(FileNotFoundError):
-                path = deployment.objects() / name
-                os.utime(path, (path.stat().st_mtime - 2 * DAY,) * 2)
+        make_older(deployment, ("control", *SWEPT))
 
 
 class AwaitJanitor(AgeStore):
@@ -62,6 +59,37 @@ class AwaitJanitor(AgeStore):
         deleted = world.aged_objects - stored(deployment, SWEPT)
         world.aged_objects -= deleted
         world.counts += Counter(f"deleted object in {name.parts[0]}/" for name in deleted)
+
+
+class AgeHistory(Action):
+    """The history gets further small files, and is old enough to be merged. Compaction meets the steps that follow."""
+
+    def needs(self):
+        return [("serve", "--history-compact-after")]
+
+    def prepare(self, world):
+        world.deployment.settings |= {"--garbage-age": "5s", "--history-compact-after": "1h"}
+
+    def run(self, world):
+        for _ in range(2):
+            OnTime().run(world)
+            world.write_history()
+        make_older(world.deployment, ["history"])
+
+
+class AwaitCompaction(AgeHistory):
+    def run(self, world):
+        deployment = world.deployment
+        super().run(world)
+
+        def rounds():
+            return sum(node.metric(COMPLETED.format("compaction")) for node in deployment.nodes)
+
+        before = rounds()
+        until("a whole round of compaction has run", lambda: rounds() >= before + 2)
+        done = deployment.offline("snapshot", "verify", "--store", deployment.store)
+        require(done.returncode == 0, "compaction: the store is damaged", said(done))
+        world.counts["merged file"] += sum("_from_" in name.name for name in stored(deployment, ["history"]))
 
 
 class KeepLog(Action):
@@ -97,6 +125,13 @@ class ForgetNode(Action):
             name = f"node-{deployment.size - 1}"
             until("the node is forgotten", lambda: deployment.command("members", "forget", name).returncode == 0)
             deployment.start()
+
+
+def make_older(deployment, folders):
+    for name in stored(deployment, folders):
+        with contextlib.suppress(FileNotFoundError):
+            path = deployment.objects() / name
+            os.utime(path, (path.stat().st_mtime - 2 * DAY,) * 2)
 
 
 def stored(deployment, folders):

@@ -8,6 +8,7 @@ mod confirmed;
 mod doubts;
 mod known_times;
 mod periods;
+mod usual_events;
 mod warnings;
 
 use std::collections::BTreeSet;

@@ -10,13 +10,10 @@ use featuregrid_protocol::time::holes::{HOLE_MIN, QUIET_MAX, longest_pause};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 use super::periods::PeriodSet;
+use super::usual_events::{DAY, NEIGHBOURS, SameHours, WEEK, is_usually_quiet, median};
 
-const DAY: Span = Span::seconds(86_400);
-pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
 /// The lengths of the periods that are compared. A sparse source has enough events only in long ones.
 const PERIODS: [Span; 3] = [Span::seconds(6 * 3600), DAY, WEEK];
-/// A period is compared with up to this many on each side.
-const NEIGHBOURS: i64 = 3;
 /// A dip has less than one in this many of the usual events.
 const DIP_FACTOR: u64 = 5;
 /// If fewer events are usual, chance alone can cause a dip. It is much less likely to leave no event at all.
@@ -37,19 +34,21 @@ const EXCESS_MEAN_GAPS: f64 = 6.0;
 const NEAR_EVENTS_MIN: u64 = 8;
 /// The estimate of the events that are usual during a short gap is low. It reaches this if they are about 25.
 const SHORT_GAP_EVENTS_MIN: u64 = 18;
-/// One in this many parts at each end of a short gap is left out when it is compared with other days.
-const GAP_MARGIN_DIVISOR: i64 = 20;
-/// With a wider margin, a weekend would hide the outage of the next morning.
-const GAP_MARGIN_MAX: Span = Span::seconds(1800);
-/// How far daylight saving time can move the nights of a source.
-const CLOCK_CHANGES: [Span; 3] = [Span::seconds(-3600), Span(0), Span::seconds(3600)];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DoubtfulPeriod {
     pub(super) period: Range<Timestamp>,
-    /// Set if only this partition has too few events.
-    pub(super) partition: Option<u32>,
+    pub(super) scope: DoubtScope,
     pub(super) sign: LossSign,
+}
+
+/// The events of which there are too few.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DoubtScope {
+    /// Those that add to the label.
+    Counted,
+    Source,
+    Partition(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +59,7 @@ pub(super) enum LossSign {
 
 impl DoubtfulPeriod {
     fn without_events(period: Range<Timestamp>) -> Self {
-        Self { period, partition: None, sign: LossSign::NoEvents }
+        Self { period, scope: DoubtScope::Counted, sign: LossSign::NoEvents }
     }
 }
 
@@ -70,8 +69,10 @@ impl fmt::Display for DoubtfulPeriod {
             LossSign::FewEvents { events, usual_events } => write!(out, "{events} instead of about {usual_events}")?,
             LossSign::NoEvents => write!(out, "none")?,
         }
-        if let Some(number) = self.partition {
-            write!(out, " in partition {number}")?;
+        match self.scope {
+            DoubtScope::Counted => {}
+            DoubtScope::Source => write!(out, " in the whole source")?,
+            DoubtScope::Partition(number) => write!(out, " in partition {number}")?,
         }
         write!(out, " from {} to {}", self.period.start, self.period.end)
     }
@@ -92,6 +93,13 @@ pub(super) fn of_events(counted: &LabelTimeline, source_times: TimeRange, end: T
     doubts
 }
 
+/// Like [`of_events`], for all events of the source. They show an outage that is too short to show among the few events
+/// of a rare label.
+pub(super) fn of_source(times: &LabelTimeline, end: Timestamp) -> impl Iterator<Item = DoubtfulPeriod> {
+    let doubts = of_events(times, times.times(), end);
+    doubts.into_iter().map(|doubt| DoubtfulPeriod { scope: DoubtScope::Source, ..doubt })
+}
+
 /// The falls and short gaps of one partition, and the times before its first and after its last event if the topic has
 /// events for much longer. `mean_gap` is what to expect between its events.
 pub(super) fn of_partition(
@@ -106,7 +114,7 @@ pub(super) fn of_partition(
     let long_edges = edges.into_iter().filter(move |edge| edge.start + pause < edge.end);
     let falls = PeriodCounts::of_all_lengths(times).flat_map(|counts| counts.falls());
     let doubts = long_edges.map(DoubtfulPeriod::without_events).chain(falls).chain(short_gaps(times, topic_times));
-    doubts.map(move |doubt| DoubtfulPeriod { partition: Some(number), ..doubt })
+    doubts.map(move |doubt| DoubtfulPeriod { scope: DoubtScope::Partition(number), ..doubt })
 }
 
 /// The times of all events, and then those of each part if gaps of a week or more divide them. A search in such a part
@@ -154,6 +162,7 @@ fn long_gaps(counted: &LabelTimeline, source_times: TimeRange) -> Vec<DoubtfulPe
         let reach = gap.end - gap.start;
         counted.events_during(&(gap.start - reach..gap.end + reach)) >= NEAR_EVENTS_MIN
     });
+    gaps.retain(|gap| !is_usually_quiet(counted, gap));
     gaps.into_iter().map(DoubtfulPeriod::without_events).collect()
 }
 
@@ -184,58 +193,31 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
         return None;
     }
 
-    let usual_events = usual_events_of(times, &gap);
+    let hours = SameHours::new(times, &gap)?;
+    let of_neighbours = Some(hours.of_neighbours()).filter(|events| *events >= SHORT_GAP_EVENTS_MIN);
+    let usual_events = of_neighbours.or_else(|| hours.of_year(SHORT_GAP_EVENTS_MIN))?;
     let sign = LossSign::FewEvents { events: 0, usual_events };
-    (usual_events >= SHORT_GAP_EVENTS_MIN).then_some(DoubtfulPeriod { period: gap, partition: None, sign })
+    Some(DoubtfulPeriod { period: gap, scope: DoubtScope::Counted, sign })
 }
 
-/// A low estimate of the events that are usual during `gap`, from the same hours of the neighbouring weeks or days.
-fn usual_events_of(times: &LabelTimeline, gap: &Range<Timestamp>) -> u64 {
-    // The batches on both sides of a gap recur at about the same times, and must not count as events within it.
-    let margin = Span((gap.end - gap.start).0 / GAP_MARGIN_DIVISOR).min(GAP_MARGIN_MAX);
-    let shifted = |shift: Span| gap.start + shift + margin..gap.end + shift - margin;
-    let events_after = |shift: Span| {
-        let counts = CLOCK_CHANGES.map(|change| times.events_within(&shifted(Span(shift.0 + change.0))));
-        counts.into_iter().min().unwrap_or(0)
-    };
-
-    let extent = times.times();
-    let is_known = |shift: &Span| extent.contains(shifted(*shift).start) && extent.contains(shifted(*shift).end);
-    let median_towards = |direction: i64| {
-        [WEEK, DAY].into_iter().find_map(|distance| {
-            let shifts = (1..=NEIGHBOURS).map(|count| Span(count * direction * distance.0));
-            median(shifts.filter(is_known).map(events_after))
-        })
-    };
-
-    // At either end of the events, there is only one side to compare with. In two days, that side is incomplete.
-    let of_sides = [-1, 1].into_iter().filter_map(median_towards).min();
-    of_sides.unwrap_or_else(|| events_after(Span(-DAY.0)).max(events_after(DAY)))
-}
-
-fn median(counts: impl Iterator<Item = u64>) -> Option<u64> {
-    let mut counts = Vec::from_iter(counts);
-    counts.sort_unstable();
-    counts.get(counts.len() / 2).copied()
-}
-
-struct PeriodCounts {
+struct PeriodCounts<'a> {
+    times: &'a LabelTimeline,
     length: Span,
     /// By the number of the period since 1970. Periods without events are absent.
     events: BTreeMap<i64, u64>,
 }
 
-impl PeriodCounts {
-    fn of_all_lengths(times: &LabelTimeline) -> impl Iterator<Item = Self> {
+impl<'a> PeriodCounts<'a> {
+    fn of_all_lengths(times: &'a LabelTimeline) -> impl Iterator<Item = Self> {
         PERIODS.into_iter().map(|length| Self::new(times, length))
     }
 
-    fn new(times: &LabelTimeline, length: Span) -> Self {
+    fn new(times: &'a LabelTimeline, length: Span) -> Self {
         let mut events = BTreeMap::new();
         for (run, count) in times.runs() {
             *events.entry(run.oldest.0.div_euclid(length.0)).or_default() += count;
         }
-        Self { length, events }
+        Self { times, length, events }
     }
 
     /// `None` before the first event and after the last one.
@@ -253,13 +235,26 @@ impl PeriodCounts {
 
         let dip = |number: i64| {
             let events = self.count(number)?;
-            let usual_events = self.usual_events(number, -1)?.min(self.usual_events(number, 1)?);
-            let usual_min =
-                if events == 0 && self.length >= DAY { USUAL_EVENTS_FOR_EMPTY_MIN } else { USUAL_EVENTS_MIN };
-            let is_dip = usual_events >= usual_min && events * DIP_FACTOR < usual_events;
-            is_dip.then(|| self.few_events(number..number + 1, events, usual_events))
+            let usual_events =
+                self.dip_among_neighbours(number, events).or_else(|| self.dip_within_year(number, events))?;
+            Some(self.few_events(number..number + 1, events, usual_events))
         };
         numbers.filter_map(dip).collect()
+    }
+
+    /// The usual events according to the neighbours on both sides, if the `events` of this period fall far short of them.
+    fn dip_among_neighbours(&self, number: i64, events: u64) -> Option<u64> {
+        let usual_events = self.usual_events(number, -1)?.min(self.usual_events(number, 1)?);
+        let usual_min = if events == 0 && self.length >= DAY { USUAL_EVENTS_FOR_EMPTY_MIN } else { USUAL_EVENTS_MIN };
+        (usual_events >= usual_min && events * DIP_FACTOR < usual_events).then_some(usual_events)
+    }
+
+    /// Like [`Self::dip_among_neighbours`], according to the surrounding year.
+    fn dip_within_year(&self, number: i64, events: u64) -> Option<u64> {
+        // The first and the last period may just be incomplete.
+        self.count(number - 1).and(self.count(number + 1))?;
+        let hours = SameHours::new(self.times, &self.period(number..number + 1))?;
+        hours.of_year(USUAL_EVENTS_MIN.max(events * DIP_FACTOR + 1))
     }
 
     /// The median of the same period in the next weeks in `direction`, or in the next days if the events end sooner.
@@ -314,8 +309,12 @@ impl PeriodCounts {
     }
 
     fn few_events(&self, numbers: Range<i64>, events: u64, usual_events: u64) -> DoubtfulPeriod {
-        let period = Timestamp(numbers.start * self.length.0)..Timestamp(numbers.end * self.length.0);
-        DoubtfulPeriod { period, partition: None, sign: LossSign::FewEvents { events, usual_events } }
+        let sign = LossSign::FewEvents { events, usual_events };
+        DoubtfulPeriod { period: self.period(numbers), scope: DoubtScope::Counted, sign }
+    }
+
+    fn period(&self, numbers: Range<i64>) -> Range<Timestamp> {
+        Timestamp(numbers.start * self.length.0)..Timestamp(numbers.end * self.length.0)
     }
 }
 
@@ -381,6 +380,17 @@ mod tests {
     #[test]
     fn lost_working_day_is_in_doubt() {
         assert_eq!(doubtful_days(89, |day| if day % 7 < 5 && day != 44 { 20 } else { 0 }), [44]);
+    }
+
+    #[test]
+    fn outage_that_recurs_for_weeks_is_in_doubt_also_at_the_end() {
+        for lost in [[60, 67, 74, 81], [116, 123, 130, 137]] {
+            for stray in [0, 20] {
+                let usual = |day: i64| if day % 7 < 5 { 200 } else { 0 };
+                let found = doubtful_days(142, |day| if lost.contains(&day) { stray } else { usual(day) });
+                assert_eq!(Vec::from_iter(found.into_iter().filter(|day| day % 7 < 5)), lost, "{stray} stray events");
+            }
+        }
     }
 
     #[test]

@@ -11,14 +11,13 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::holes::{FoundHoles, HOLE_MIN, longest_pause};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
-use super::doubts::{self, DoubtfulPeriod, WEEK};
+use super::doubts::{self, DoubtfulPeriod};
 use super::periods::{PeriodSet, overlap};
+use super::usual_events::{EXPECTED_EVENTS_MIN, WEEK, is_usually_quiet};
 use crate::report::TrainingReport;
 
 /// Among fewer events, chance alone can leave a gap that looks like a hole.
 pub(super) const EVENTS_MIN: u64 = 20;
-/// Chance explains a gap of hours in which fewer events were to be expected.
-const EXPECTED_EVENTS_MIN: f64 = 12.0;
 
 /// What the input shows about the events of a source.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +26,8 @@ pub(super) struct SourceExtent {
     /// Until when the event history is complete; `None` for files.
     pub(super) history_end: Option<Timestamp>,
     pub(super) import: Option<ImportExtent>,
+    /// The times of all events that were read.
+    times: LabelTimeline,
     /// `None` if there are too few events to tell a hole from a pause.
     pub(super) holes: Option<FoundHoles>,
     /// The holes of single partitions, which the events of the others may hide.
@@ -98,6 +99,9 @@ impl SourceExtent {
         for era in doubts::eras(&all_times) {
             let end = if era.newest == all_times.times().newest { end } else { Timestamp::MIN };
             doubts.extend(doubts::of_events(&report.counted_times.during(era), era, end));
+            if report.counted_times.events() < all_times.events() {
+                doubts.extend(doubts::of_source(&all_times.during(era), end));
+            }
             doubts.extend(quiet_partitions(&topic_partitions, era));
         }
 
@@ -109,11 +113,20 @@ impl SourceExtent {
             history_end,
             import,
             holes: holes_of(&all_times),
+            times: all_times,
             partition_holes,
             counted_events: report.counted_times.events(),
             doubts,
             left_out,
         }
+    }
+
+    /// The parts of a doubtful `period` that the user has not confirmed. A gap lasts from event to event, and so includes
+    /// the nights beside a confirmed holiday. Such a remainder does not count.
+    pub(super) fn unconfirmed(&self, period: &Range<Timestamp>, confirmed: &PeriodSet) -> Vec<Range<Timestamp>> {
+        let mut parts = confirmed.remainders(period);
+        parts.retain(|part| part == period || !is_usually_quiet(&self.times, part));
+        parts
     }
 
     fn mean_gap(&self) -> Option<Span> {
@@ -170,7 +183,7 @@ fn quiet_partitions(partitions: &[PartitionTimes], era: TimeRange) -> Vec<Doubtf
 
 fn holes_of(times: &LabelTimeline) -> Option<FoundHoles> {
     let mut found = (times.events() >= EVENTS_MIN).then(|| times.holes())?;
-    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times));
+    found.holes.retain(|hole| !is_pause_of_quiet_time(hole, times) && !is_usually_quiet(times, hole));
     Some(found)
 }
 
@@ -181,7 +194,7 @@ fn is_pause_of_quiet_time(gap: &Range<Timestamp>, times: &LabelTimeline) -> bool
     let length = gap.end - gap.start;
     let is_quiet = |period: Range<Timestamp>| {
         let events = times.events_during(&period);
-        events as f64 * length.0 as f64 / ((period.end - period.start).0 as f64) < EXPECTED_EVENTS_MIN
+        events as f64 * length.0 as f64 / ((period.end - period.start).0 as f64) < EXPECTED_EVENTS_MIN as f64
     };
     let days = [gap.start - HOLE_MIN..gap.start, gap.end..gap.end + HOLE_MIN];
     let weeks = [gap.start - WEEK..gap.end - WEEK, gap.start + WEEK..gap.end + WEEK];
@@ -260,7 +273,7 @@ impl KnownTimes {
         let mut unconfirmed_silences = Vec::new();
         for silence in &silences {
             let is_silence = |part: &Range<Timestamp>| part == silence || part.start + pause < part.end;
-            unconfirmed_silences.extend(confirmed.remainders(silence).into_iter().filter(is_silence));
+            unconfirmed_silences.extend(extent.unconfirmed(silence, confirmed).into_iter().filter(is_silence));
         }
         let before_events = confirmed.remainders(&(Timestamp::MIN..from));
         let doubtful = unconfirmed_silences.iter().cloned().collect();

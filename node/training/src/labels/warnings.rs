@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::{ExactLimits, LatePolicy, Operator, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::time::holes::HOLE_MIN;
 
-use super::doubts::DoubtfulPeriod;
+use super::doubts::{DoubtScope, DoubtfulPeriod};
 use super::known_times::{EVENTS_MIN, KnownTimes, SourceExtent, WindowKnowledge};
 use super::periods::PeriodSet;
 
@@ -54,13 +54,12 @@ impl LabelWarnings<'_> {
         }
 
         let unconfirmed = labelled.filter(|window| !confirmed.covers(window));
-        let about_rate = if extent.counted_events < EVENTS_MIN {
-            self.about_few_events(unconfirmed)
-        } else {
-            self.about_dips(unconfirmed)
-        };
+        let has_few_events = extent.counted_events < EVENTS_MIN;
+        let about_few_events = has_few_events.then(|| self.about_few_events(unconfirmed.clone())).flatten();
+        let about_dips = self.about_dips(unconfirmed);
         // No confirmed period dismisses left-out records, because their times are unknown.
-        [self.about_late_records(), self.about_unusable_records(), about_rate].into_iter().flatten().collect()
+        let warnings = [self.about_late_records(), self.about_unusable_records(), about_few_events, about_dips];
+        warnings.into_iter().flatten().collect()
     }
 
     fn about_few_events(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
@@ -74,24 +73,23 @@ impl LabelWarnings<'_> {
 
     fn doubts(&self) -> impl Iterator<Item = &DoubtfulPeriod> {
         let has_enough_events = self.extent.counted_events >= EVENTS_MIN;
+        let doubts = self.extent.doubts.iter();
+        let meaningful = doubts.filter(move |doubt| has_enough_events || doubt.scope != DoubtScope::Counted);
         // The edge of a silence has few events too, but those are not in doubt.
-        self.extent
-            .doubts
-            .iter()
-            .filter(move |doubt| has_enough_events && !self.known.is_edge_of_silence(&doubt.period))
+        meaningful.filter(|doubt| !self.known.is_edge_of_silence(&doubt.period))
     }
 
     /// The times with suspiciously few events that the user has not confirmed.
     pub(super) fn dips(&self) -> PeriodSet {
-        self.doubts().flat_map(|doubt| self.confirmed.remainders(&doubt.period)).collect()
+        self.doubts().flat_map(|doubt| self.extent.unconfirmed(&doubt.period, self.confirmed)).collect()
     }
 
     fn about_dips(&self, windows: impl Iterator<Item = Range<Timestamp>>) -> Option<String> {
-        let Self { label, source, confirmed, .. } = self;
+        let Self { label, source, extent, confirmed, .. } = self;
         let dips = self.dips();
         let (rows, doubtful) = count_and_unite(windows.filter(|window| dips.overlaps(window)));
 
-        let is_reached = |period| confirmed.remainders(period).iter().any(|part| doubtful.overlaps(part));
+        let is_reached = |period| extent.unconfirmed(period, confirmed).iter().any(|part| doubtful.overlaps(part));
         let reached = self.doubts().filter(|doubt| is_reached(&doubt.period));
         let periods = list_longest(reached.map(|doubt| (doubt.period.clone(), doubt.to_string())).collect())?;
         Some(format!(

@@ -45,7 +45,7 @@ pub(super) struct DoubtfulPeriod {
 /// The events of which there are too few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DoubtScope {
-    /// Those that add to the label.
+    /// The events that add to the label.
     Counted,
     Source,
     Partition(u32),
@@ -193,7 +193,7 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
         return None;
     }
 
-    let hours = SameHours::new(times, &gap)?;
+    let hours = SameHours::new(times, &gap).filter(|hours| !hours.is_pause_with_clock_change())?;
     let of_neighbours = Some(hours.of_neighbours()).filter(|events| *events >= SHORT_GAP_EVENTS_MIN);
     let usual_events = of_neighbours.or_else(|| hours.of_year(SHORT_GAP_EVENTS_MIN))?;
     let sign = LossSign::FewEvents { events: 0, usual_events };

@@ -6,6 +6,7 @@ use std::ops::Range;
 use featuregrid_actors::training::LabelTimeline;
 use featuregrid_protocol::time::{Span, Timestamp};
 
+const HOUR: Span = Span::seconds(3600);
 pub(super) const DAY: Span = Span::seconds(86_400);
 pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
 /// A period is compared with up to this many weeks or days on each side.
@@ -20,7 +21,7 @@ const MARGIN_DIVISOR: i64 = 20;
 /// With a wider margin, a weekend would hide the outage of the next morning.
 const MARGIN_MAX: Span = Span::seconds(1800);
 /// How far daylight saving time can move the nights of a source.
-const CLOCK_CHANGES: [Span; 3] = [Span::seconds(-3600), Span(0), Span::seconds(3600)];
+const CLOCK_CHANGES: [Span; 3] = [Span(-HOUR.0), Span(0), HOUR];
 
 /// The hours of a period on other days.
 pub(super) struct SameHours<'a> {
@@ -59,6 +60,20 @@ impl<'a> SameHours<'a> {
 
         // Later weeks say little about the quiet start of a growing source, so the estimate follows the days around it.
         Some((typical as f64 * self.activity().min(1.0)) as u64).filter(|events| *events >= needed)
+    }
+
+    /// Whether the hours are a regular pause that a change of the clock has made an hour longer. Then only their last
+    /// hour had events a week earlier, and only their first hour has events a week later.
+    pub(super) fn is_pause_with_clock_change(&self) -> bool {
+        if self.hours.end <= self.hours.start + HOUR + HOUR {
+            return false;
+        }
+        let has_events = |period: Range<Timestamp>| self.times.events_within(&period) > 0;
+        let earlier = self.shifted(Span(-WEEK.0));
+        let later = self.shifted(WEEK);
+        let ended_sooner = has_events(earlier.clone()) && !has_events(earlier.start..earlier.end - HOUR);
+        let begins_later = has_events(later.clone()) && !has_events(later.start + HOUR..later.end);
+        ended_sooner && begins_later
     }
 
     /// The events of the days around the hours, relative to those of a typical week of the year.

@@ -18,7 +18,7 @@ use thiserror::Error;
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
 use crate::erasure::{ErasureProgress, NodeErasureProgress};
 use crate::format_level::FormatLevel;
-use crate::history::{FirstBacklog, HistoryBookmark, HistoryCoverage, HistoryStarts};
+use crate::history::{CompactionRecord, FirstBacklog, HistoryBookmark, HistoryCoverage, HistoryStarts};
 use crate::import::ImportIndex;
 use crate::lease::{Lease, LeaseRenewal, NodeName};
 use crate::limits::{OBJECT_BYTES_MAX, READ_MESSAGE_BYTES_MAX};
@@ -149,6 +149,12 @@ impl StoredRecord for Lease {
         self.renewal = LeaseRenewal::Read;
         self.record.positions_mut().map(|position| &mut position.last).collect()
     }
+}
+
+impl StoredRecord for CompactionRecord {
+    const KIND: u16 = 92;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "state of the history's compaction";
 }
 
 impl StoredRecord for HistoryBookmark {

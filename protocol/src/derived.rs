@@ -3,16 +3,13 @@
 //!
 //! This file defines the values that are stored with a record. A value that is not an exact read at the event's time
 //! has a mark. A fill recomputes lookups from past data, and a repair is an automatic backfill that runs a fill to
-//! replace marked values. `cursor` defines the position of a loader, `bundle` the objects that it writes, and
-//! `fill` those of a fill.
+//! replace marked values. `cursor` defines the position of a loader, and `fill` the objects that a fill writes.
 
-mod bundle;
 mod cursor;
 mod fill;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::bundle::{BundleHead, BundleId, BundleIndex, BundledSegment, LaneId, PartitionTail, SegmentNotice};
 pub use self::cursor::{DerivedCursor, LoaderCounts, RecordPlace};
 pub use self::fill::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
 use crate::codec::{self, CodecError};

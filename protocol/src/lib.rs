@@ -29,6 +29,7 @@
 //! [`frame`], then the stored formats [`control`], [`lease`], [`manifest`], [`node_record`] and their [`codec`].
 
 pub mod backfill;
+pub mod bundle;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod codec;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::derived::{BundleId, BundleIndex, LaneId, PartitionTail};
+use featuregrid_protocol::bundle::{BundleId, BundleIndex, LaneId, PartitionTail};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::table_log::SegmentHead;
 

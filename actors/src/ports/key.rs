@@ -49,7 +49,8 @@
 
 use std::fmt;
 
-use featuregrid_protocol::derived::{BlockId, BundleId, LaneId};
+use featuregrid_protocol::bundle::{BundleId, LaneId};
+use featuregrid_protocol::derived::BlockId;
 use featuregrid_protocol::history::{HistoryFileName, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;

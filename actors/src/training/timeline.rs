@@ -17,16 +17,16 @@ const BUCKETS_MAX: usize = 4096;
 
 /// A timeline of bounded size, because every task of a distributed training set receives it. A gap between events that
 /// lies within one bucket is overlooked.
-pub(super) type EventTimeline = Timeline<63>;
+pub(super) type EventTimeline = BucketedTimes<63>;
 
 /// A timeline that shows every gap of an hour, because its buckets are at most 36 minutes wide. It takes about 1 MiB for
 /// each year of a busy partition.
-pub type LabelTimeline = Timeline<31>;
+pub type LabelTimeline = BucketedTimes<31>;
 
 /// Event times in buckets of equal width, which is at most `2^SHIFT_MAX` microseconds. The result does not depend on the
 /// order or the grouping of additions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timeline<const SHIFT_MAX: u32> {
+pub struct BucketedTimes<const SHIFT_MAX: u32> {
     /// The key of a bucket is the time shifted right by this many bits.
     shift: u32,
     buckets: BTreeMap<i64, TimeBucket>,
@@ -44,11 +44,13 @@ struct TimeBucket {
 impl TimeBucket {
     /// How many of the events lie in `period`, if they are evenly spaced.
     fn share_of(&self, period: &Range<Timestamp>) -> f64 {
-        let (first, last) = (self.first.0, self.last);
+        let first = self.first.0;
+        let last = self.last;
         if period.contains(&first) && period.contains(&last) {
             return self.events as f64;
         }
-        let (start, end) = (first.max(period.start), last.min(period.end));
+        let start = first.max(period.start);
+        let end = last.min(period.end);
         if start >= end {
             return 0.0;
         }
@@ -57,7 +59,7 @@ impl TimeBucket {
     }
 }
 
-impl<const SHIFT_MAX: u32> Timeline<SHIFT_MAX> {
+impl<const SHIFT_MAX: u32> BucketedTimes<SHIFT_MAX> {
     pub fn add(&mut self, time: Timestamp, offset: Offset) {
         self.insert(TimeBucket { first: (time, offset), last: time, events: 1 });
         self.enforce_bucket_limit();

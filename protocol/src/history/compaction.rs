@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{HistoryFileName, UtcDay};
-use crate::codec::StoredRecord;
 use crate::ids::{ControlIndex, PartitionId};
 
 /// Stored once per cluster from format level 5 on, and changed only by conditional writes.
@@ -17,10 +16,4 @@ pub struct CompactionRecord {
     pub pending: Option<HistoryFileName>,
     /// The first day of each partition that may have files to merge.
     pub next_days: BTreeMap<PartitionId, UtcDay>,
-}
-
-impl StoredRecord for CompactionRecord {
-    const KIND: u16 = 92;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "state of the history's compaction";
 }

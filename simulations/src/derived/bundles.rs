@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use featuregrid_actors::derived::KnownLanes;
-use featuregrid_protocol::derived::{BundleId, BundleIndex, LaneId};
+use featuregrid_protocol::bundle::{BundleId, BundleIndex, LaneId};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::table_log::SegmentHead;
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_protocol::derived::{BundleId, BundleIndex, RecordPlace};
+use featuregrid_protocol::bundle::{BundleId, BundleIndex};
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;

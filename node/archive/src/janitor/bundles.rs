@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_object_store::read::{get, list};
-use featuregrid_protocol::derived::BundleHead;
+use featuregrid_protocol::bundle::BundleHead;
 use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::position::OffsetVector;

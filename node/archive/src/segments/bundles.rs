@@ -22,7 +22,7 @@ use featuregrid_base::log::LogError;
 use featuregrid_object_store::bulk::try_list_page;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
-use featuregrid_protocol::derived::{BundleHead, BundleId, LaneId};
+use featuregrid_protocol::bundle::{BundleHead, BundleId, LaneId};
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::table_log::SegmentHead;
 use futures_util::future::try_join_all;

@@ -21,7 +21,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation};
 use featuregrid_object_store::write::create;
-use featuregrid_protocol::derived::{LaneId, SegmentNotice};
+use featuregrid_protocol::bundle::{LaneId, SegmentNotice};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::limits::SEGMENT_BYTES;

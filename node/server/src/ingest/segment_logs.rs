@@ -13,7 +13,7 @@ use featuregrid_archive::segments::{FirstLoads, SegmentLog, SourceBundles};
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_protocol::derived::SegmentNotice;
+use featuregrid_protocol::bundle::SegmentNotice;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use parking_lot::Mutex;
 

@@ -6,7 +6,7 @@ use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_erasure::ErasureFindings;
-use featuregrid_protocol::derived::SegmentNotice;
+use featuregrid_protocol::bundle::SegmentNotice;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::usage::UsageRecord;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::write::create;
-use featuregrid_protocol::derived::{BundleId, LaneId};
+use featuregrid_protocol::bundle::{BundleId, LaneId};
 use featuregrid_protocol::table_log::SegmentHead;
 use futures_util::future::join_all;
 

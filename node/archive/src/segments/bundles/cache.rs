@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_base::memory;
-use featuregrid_protocol::derived::BundleId;
+use featuregrid_protocol::bundle::BundleId;
 
 /// Longer than the default interval of the event history.
 const AGE_MAX: Duration = Duration::from_secs(420);

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 use featuregrid_base::log::LogError;
-use featuregrid_protocol::derived::{BundleHead, BundleId, LaneId};
+use featuregrid_protocol::bundle::{BundleHead, BundleId, LaneId};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};

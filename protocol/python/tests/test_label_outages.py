@@ -2,6 +2,7 @@
 
 import random
 from datetime import datetime, timedelta, timezone
+from typing import Any
 
 import pandas as pd
 import pytest
@@ -28,11 +29,11 @@ DAYS = range(1, 360)
 FRIDAY = 7 * 20 + 4
 
 
-def at(day, hour=0.0):
+def at(day: int, hour: float = 0.0) -> datetime:
     return MONDAY + timedelta(days=day, hours=hour)
 
 
-def orders(hourly, hourly_when_closed=0.0):
+def orders(hourly: float, hourly_when_closed: float = 0.0) -> pd.DataFrame:
     """Random arrivals, of which one in fifty is a refund."""
     draw = random.Random(1)
     rows = []
@@ -46,11 +47,11 @@ def orders(hourly, hourly_when_closed=0.0):
     return pd.DataFrame(rows)
 
 
-def without(events, start, end):
+def without(events: pd.DataFrame, start: datetime, end: datetime) -> pd.DataFrame:
     return events[~events.ts.between(start, end)]
 
 
-def doubtful_days(events, feature="orders", **options):
+def doubtful_days(events: pd.DataFrame, feature: str = "orders", **options: Any) -> list[int]:
     """The days whose label is null or flagged."""
     spine = pd.DataFrame({"shop": "a", "as_of": [at(day) for day in DAYS]})
     labels = {"label": f"sales:{feature}_1d"}
@@ -58,7 +59,7 @@ def doubtful_days(events, feature="orders", **options):
     return [day for day, flags in zip(DAYS, table["flags"], strict=True) if "label" in str(flags)]
 
 
-def test_outage_on_several_fridays_in_a_row_is_flagged():
+def test_outage_on_several_fridays_in_a_row_is_flagged() -> None:
     events = orders(30)
     fridays = [FRIDAY + 7 * week for week in range(4)]
     for day in fridays:
@@ -67,17 +68,17 @@ def test_outage_on_several_fridays_in_a_row_is_flagged():
         assert set(doubtful_days(events)) >= set(fridays)
 
 
-def test_outage_of_the_source_flags_a_rare_label():
+def test_outage_of_the_source_flags_a_rare_label() -> None:
     events = without(orders(30), at(FRIDAY, 11), at(FRIDAY, 14))
     with pytest.warns(fg.DataWarning, match="0 instead of about .* in the whole source"):
         assert doubtful_days(events, "refunds") == [FRIDAY]
 
 
-def test_slow_weekends_are_no_silences():
+def test_slow_weekends_are_no_silences() -> None:
     assert doubtful_days(orders(6, hourly_when_closed=0.1)) == []
 
 
 @pytest.mark.parametrize("hours", [(0, 24), (9, 12)])
-def test_confirmed_time_needs_no_confirmation_of_the_nights_beside_it(hours):
+def test_confirmed_time_needs_no_confirmation_of_the_nights_beside_it(hours: tuple[int, int]) -> None:
     closed = (at(FRIDAY, hours[0]), at(FRIDAY, hours[1]))
     assert doubtful_days(without(orders(30), *closed), labels_complete={"label": [closed]}) == []

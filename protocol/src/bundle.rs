@@ -13,7 +13,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, CodecError, StoredRecord};
-use crate::ids::{NodeId, Offset, SourceId};
+use crate::ids::{Offset, PartitionId, SourceId};
 use crate::table_log::SegmentHead;
 use crate::varint::{ByteReader, put};
 
@@ -24,9 +24,11 @@ impl LaneId {
     /// The lane of a partition that is in no bundle yet.
     pub const ENTRY: Self = Self(0);
 
+    /// The lane of a node that writes these partitions. No two nodes have the same lowest partition. Unlike their names,
+    /// these numbers are used again when nodes are replaced, so that abandoned lanes do not accumulate.
     #[must_use]
-    pub fn of(node: NodeId) -> Self {
-        Self(node.0)
+    pub fn of_writer(partitions: &[PartitionId]) -> Self {
+        partitions.iter().map(|partition| Self(partition.number() + 1)).min().unwrap_or(Self::ENTRY)
     }
 }
 

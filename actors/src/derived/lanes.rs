@@ -94,8 +94,9 @@ mod tests {
 
     #[derive(Clone, Debug)]
     enum Step {
-        /// The node begins to append segments of this length to the partitions with a bit in the mask.
-        Prepare { node: usize, mask: u32, length: u64 },
+        /// The node begins to append segments of this length to the partitions with a bit in the mask. During a
+        /// takeover, its `own` lane may also be that of another node.
+        Prepare { node: usize, own: u32, mask: u32, length: u64 },
         /// One of the begun writes reaches the store.
         Land(usize),
         /// The node reads any stored bundle.
@@ -104,7 +105,12 @@ mod tests {
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
         let step = prop_oneof![
-            (0..3_usize, 1..8_u32, 1..4_u64).prop_map(|(node, mask, length)| Step::Prepare { node, mask, length }),
+            (0..3_usize, 1..=3_u32, 1..8_u32, 1..4_u64).prop_map(|(node, own, mask, length)| Step::Prepare {
+                node,
+                own,
+                mask,
+                length
+            }),
             any::<usize>().prop_map(Step::Land),
             (0..3_usize, any::<usize>()).prop_map(|(node, bundle)| Step::Learn { node, bundle }),
         ];
@@ -130,8 +136,8 @@ mod tests {
             let mut ends = [0; PARTITIONS as usize];
             for step in steps {
                 match step {
-                    Step::Prepare { node, mask, length } => {
-                        begun.extend(prepare(&nodes[node], LaneId(node as u32 + 1), mask, length));
+                    Step::Prepare { node, own, mask, length } => {
+                        begun.extend(prepare(&nodes[node], LaneId(own), mask, length));
                     }
                     Step::Land(at) if !begun.is_empty() => {
                         let (id, index) = begun.remove(at % begun.len());

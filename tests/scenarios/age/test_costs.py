@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from clusters import Cluster, balanced
+from clusters import Cluster, balanced, running
 from kafka_topics import DEFINITIONS, Topic, millis
 from past_payments import write_history
 from servers import PROGRAM, WAIT, featuregrid, until
@@ -39,7 +39,7 @@ class DerivedCluster:
             done = node.command("get", "totals", "user_id=u", "-o", "json", check=False)
             return done.returncode == 0 and json.loads(done.stdout)["features"]["paid_lifetime"]
 
-        until("all nodes have the payments", lambda: all(paid(node) == self.paid for node in self.nodes))
+        until("all nodes have the payments", lambda: all(paid(node) == self.paid for node in running(self.nodes)))
 
 
 @pytest.mark.parametrize("partitions", [6, 48])
@@ -109,3 +109,19 @@ def test_cluster_of_the_last_release_continues_in_bundles(servers, kafka, s3, re
     featuregrid("store", "copy", cluster.store, cluster.store + "-copy")
     nodes[0].command("apply", nodes.flags[1], "--rebuild", "totals", "--yes", *WAIT)
     cluster.await_paid()
+
+
+def test_replaced_nodes_leave_no_lanes_behind(servers, kafka, s3):
+    cluster = DerivedCluster(servers, kafka, s3, 2, size=1)
+    nodes = cluster.nodes
+    for _ in range(4):
+        cluster.pay()
+        cluster.await_paid()
+        successor = nodes.add()
+        nodes.seeds.append(successor.flags[successor.flags.index("--gossip") + 1])
+        nodes.complete()
+        assert nodes[-2].stop() == 0
+    cluster.pay()
+    cluster.await_paid()
+    lanes = list(s3.files.glob(f"{cluster.folder}/derived/*/bundles/*"))
+    assert 0 < len(lanes) <= 1 + cluster.topic.partitions

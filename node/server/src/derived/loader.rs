@@ -3,8 +3,8 @@
 //! mirrors one of the parent, called its *root partition*.
 //!
 //! Each step reads new records of the parent source, makes their lookups in one *round*, and appends the enriched
-//! records to the object store as a *segment* for each partition when they are due. The thread does the I/O. The *loader*, a
-//! `DerivedLoader`, buffers the records and makes the decisions.
+//! records to the object store as a *segment* for each partition when they are due. The thread does the I/O. The
+//! *loader*, a `DerivedLoader`, buffers the records and makes the decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -284,7 +284,7 @@ impl LoaderThread<'_> {
         }
 
         crash::at(CrashPoint::BeforeDerivedSegment);
-        let outcomes = self.bundles.append(LaneId::of(services.me.node), &encoded, WRITE_TIMEOUT).await;
+        let outcomes = self.bundles.append(LaneId::of_writer(&self.partitions), &encoded, WRITE_TIMEOUT).await;
         for bundle in outcomes.iter().flatten() {
             crash::at(CrashPoint::AfterDerivedSegment);
             services.announce(SegmentNotice::Bundle(self.source, bundle.id));

@@ -451,9 +451,7 @@ impl ViewPlan {
         let with_value = self.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
         with_value.map(|(index, _)| 1 << index).sum()
     }
-}
 
-impl ViewPlan {
     /// The result names in reply order: features, then derived features; or the fields of a table.
     pub fn results(&self) -> impl Iterator<Item = &str> {
         ReadableView::Stored(self).results()

@@ -267,6 +267,11 @@ impl ObjectKey {
         matches!(self, Self::Segment(..) | Self::DerivedSegment(..) | Self::Bundle(..))
     }
 
+    #[must_use]
+    pub fn history_name(&self) -> Option<&HistoryFileName> {
+        if let Self::History(name) = self { Some(name) } else { None }
+    }
+
     /// The range of a manifest.
     #[must_use]
     pub fn range(&self) -> Option<RangeId> {

@@ -167,7 +167,8 @@ impl HistoryCompactor<'_> {
             for (partition, days) in due.iter_mut().filter(|(_, days)| days.contains(&day)) {
                 let is_original =
                     |name: &HistoryFileName| name.partition == partition.number() && name.last_original.is_none();
-                let originals = Vec::from_iter(listed.iter().filter(|it| history_name(it).is_some_and(is_original)));
+                let originals =
+                    Vec::from_iter(listed.iter().filter(|it| it.key.history_name().is_some_and(is_original)));
                 if originals.iter().any(|file| file.age < scope.age_min) {
                     days.end = day;
                     continue;
@@ -189,7 +190,7 @@ impl HistoryCompactor<'_> {
         self.require_running()?;
         let mut listed = self.runtime.block_on(list(&**self.store, prefix))?;
         listed.sort_by(|one, other| one.key.cmp(&other.key));
-        let replaced = remove_replaced(&mut listed, history_name);
+        let replaced = remove_replaced(&mut listed, |listed| listed.key.history_name());
         self.delete(replaced.into_iter().map(|listed| listed.key).collect())?;
         Ok(listed)
     }
@@ -280,10 +281,6 @@ fn encode(run: &MergeRun) -> Option<(HistoryFileName, Vec<u8>)> {
         tracing::warn!(error = format!("{error:#}"), "some history files are not merged");
     });
     Some((name, content.ok()?))
-}
-
-fn history_name(listed: &ListedObject) -> Option<&HistoryFileName> {
-    if let ObjectKey::History(name) = &listed.key { Some(name) } else { None }
 }
 
 /// The offsets of a partition at which derived sources start.

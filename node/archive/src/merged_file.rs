@@ -163,9 +163,9 @@ impl MergedFile {
         let column = ProjectionMask::roots(rows.parquet_schema(), [rows.schema().index_of("offset")?]);
         let mut offsets = Vec::new();
         for batch in rows.with_projection(column).build()? {
-            offsets.extend(
-                batch?.column(0).as_primitive_opt::<Int64Type>().context("its offsets are no integers")?.values(),
-            );
+            let batch = batch?;
+            let column = batch.column(0).as_primitive_opt::<Int64Type>();
+            offsets.extend(column.context("the column `offset` does not have the type int64")?.values());
         }
         Ok(Self { name, originals: file.original_footers(), file, offsets })
     }

@@ -158,7 +158,7 @@ impl Rig {
     /// The first offsets of each file's first and last original.
     fn files(&self) -> Vec<(Offset, Option<Offset>)> {
         let listed = self.runtime.block_on(list(&*self.store, ObjectPrefix::History)).unwrap();
-        listed.iter().filter_map(history_name).map(|name| (name.from, name.last_original)).collect()
+        listed.iter().filter_map(|it| it.key.history_name()).map(|name| (name.from, name.last_original)).collect()
     }
 
     fn history(&self) -> PartitionHistory {

@@ -87,9 +87,9 @@ impl DatedFiles {
         let (mut originals, copies) =
             try_join(list_folders(&*transfer.source, batch), list_folders(&*transfer.target, batch)).await?;
         originals.sort_by(|one, other| one.key.cmp(&other.key));
-        remove_replaced(&mut originals, |listed| history_name(&listed.key));
+        remove_replaced(&mut originals, |listed| listed.key.history_name());
         originals.retain(|listed| self.includes(&listed.key));
-        let names = originals.iter().filter_map(|listed| history_name(&listed.key));
+        let names = originals.iter().filter_map(|listed| listed.key.history_name());
         let merged = Vec::from_iter(names.filter(|name| name.last_original.is_some()).cloned());
         if merged.iter().any(|name| self.reaches_beyond_end(name)) {
             return Ok(BatchOutcome::Outdated);
@@ -111,7 +111,7 @@ impl DatedFiles {
         let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
 
         let mut gone = originals.iter().zip(&found).filter(|(_, was_found)| !**was_found);
-        if let Some(name) = gone.find_map(|(listed, _)| history_name(&listed.key)) {
+        if let Some(name) = gone.find_map(|(listed, _)| listed.key.history_name()) {
             let is_merged = find_merged(&*transfer.source, name).await?.is_some();
             return Ok(if is_merged { BatchOutcome::Merged } else { BatchOutcome::Outdated });
         }
@@ -127,7 +127,7 @@ impl DatedFiles {
         }
         // The remaining files have no original.
         for key in copied_sizes.into_keys() {
-            let is_merged = history_name(&key).is_some_and(|name| {
+            let is_merged = key.history_name().is_some_and(|name| {
                 let next_merged = merged.get(merged.partition_point(|earlier| earlier < name));
                 next_merged.is_some_and(|merged| merged.replaces(name))
             });
@@ -164,10 +164,6 @@ impl DatedFiles {
             }
         }
     }
-}
-
-fn history_name(key: &ObjectKey) -> Option<&HistoryFileName> {
-    if let ObjectKey::History(name) = key { Some(name) } else { None }
 }
 
 fn is_verified(file: &HistoryFileName, verified: &HistoryCoverage) -> bool {

@@ -72,6 +72,12 @@ pub fn resident_peak() -> usize {
     status_bytes("VmHWM:")
 }
 
+/// Like [`resident_peak`], less the mapped files that are resident now.
+#[must_use]
+pub fn peak_without_files() -> usize {
+    resident_peak().saturating_sub(status_bytes("RssFile:"))
+}
+
 fn status_bytes(field: &str) -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let kib = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse().ok());

@@ -44,7 +44,7 @@ pub(super) enum BenchCommand {
     ///
     /// Measures the CPU time per event, the latency of reads and the resident memory, with keys of a Zipf law,
     /// snapshots and a restart. Needs about 400 bytes for each entity in the temporary folder. The exit code is 1 if a
-    /// value is wrong.
+    /// value is wrong, or if the process exceeds its memory limit.
     Scale(scale::ScaleBenchArguments),
     /// Measure the CPU time that a sink needs for a JSON record of thirty features.
     ///

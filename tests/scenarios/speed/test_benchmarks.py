@@ -23,6 +23,7 @@ def test_entities_beyond_the_budget_keep_their_sums_through_a_restart():
     report = result_of("bench", "scale", "--entities", "2000,100000", "--events", 20_000, "--memory-budget", "16MiB")
     few, many = report["cases"]
     assert few["evicted"] == 0 < many["evicted"]
+    assert 0 < many["memory_to_limit"] <= 1
     assert few["compared"] == many["compared"] == 2000 and report["differing"] == 0
 
 

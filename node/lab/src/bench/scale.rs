@@ -63,6 +63,8 @@ pub struct ScaleBenchReport {
     pub read_p99_ms: f64,
     /// The peak of the process's resident memory, divided by the budget.
     pub resident_to_budget: f64,
+    /// The peak without mapped files, such as the program, divided by the memory limit.
+    pub memory_to_limit: f64,
     pub restart_s: f64,
     pub compared: usize,
     pub differing: usize,
@@ -115,6 +117,7 @@ pub async fn scale(settings: ScaleBenchSettings) -> anyhow::Result<ScaleBenchRep
         cpu_us_per_event: round(cpu, 2),
         read_p99_ms: latencies.p99_ms,
         resident_to_budget: round(memory::resident_peak() as f64 / memory_budget as f64, 2),
+        memory_to_limit: round(memory::peak_without_files() as f64 / memory::limit() as f64, 2),
         restart_s: round(restart.as_secs_f64(), 1),
         compared: 2 * sums.len(),
         differing,

@@ -2,13 +2,14 @@
 
 use std::process::ExitCode;
 
-use featuregrid_base::memory::parse_size;
+use featuregrid_base::memory::{self, parse_size};
 use featuregrid_base::remark;
 use featuregrid_lab::bench::scale::{ScaleBenchReport, ScaleBenchSettings, scale};
 use featuregrid_lab::statistics::round;
 use serde_json::json;
 
 use super::{ReportFormat, print};
+use crate::cli::huge_pages::HugePages;
 use crate::cli::{INTERRUPTED, shutdown_signal};
 
 /// `featuregrid bench scale`
@@ -23,13 +24,20 @@ pub(in crate::cli) struct ScaleBenchArguments {
     /// Memory for the entities; the others are evicted to disk.
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
     memory_budget: usize,
+    /// Memory for the whole process; by default twice --memory-budget, and at least 256MiB.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    memory_limit: Option<usize>,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: ReportFormat,
 }
 
 pub(super) async fn run(arguments: ScaleBenchArguments) -> anyhow::Result<ExitCode> {
-    let ScaleBenchArguments { entities: entity_counts, events, memory_budget, report } = arguments;
+    let ScaleBenchArguments { entities: entity_counts, events, memory_budget, memory_limit, report } = arguments;
+    memory::set_limit(memory_limit.unwrap_or(memory_budget.saturating_mul(2).max(memory::LIMIT_MIN)));
+    // As in `serve`, because huge pages would take much of a small limit.
+    HugePages::defer().enable_when_process_is_large();
+
     let mut cases = Vec::new();
     for entities in entity_counts {
         let case = tokio::select! {
@@ -52,5 +60,10 @@ pub(super) async fn run(arguments: ScaleBenchArguments) -> anyhow::Result<ExitCo
             "differing": differing,
         }),
     );
-    Ok(if differing == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+
+    let is_within_limit = cases.iter().all(|case| case.memory_to_limit <= 1.0);
+    if !is_within_limit {
+        remark!("the process has exceeded its memory limit of {}MiB", memory::limit() >> 20);
+    }
+    Ok(if differing == 0 && is_within_limit { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

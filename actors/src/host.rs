@@ -16,6 +16,7 @@
 
 mod mailbox;
 mod meter;
+mod read;
 pub mod message;
 pub mod handle;
 pub mod shard;

@@ -18,9 +18,11 @@
 //! - [`derived`]: produces the records of derived sources.
 //! - [`explain`] replays the events behind a value, and [`health`] profiles served values.
 //! - [`memory`]: divides the memory limit of a node.
+//! - [`view_cpu`]: samples the CPU time of each view.
 //! - [`erasure`]: orders the steps that remove a key.
 
 pub mod ports;
+pub mod view_cpu;
 pub mod schemas;
 pub mod expression;
 pub mod decode;

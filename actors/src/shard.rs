@@ -107,6 +107,7 @@ use self::ranges::ShardRanges;
 use self::scan::GenerationStarts;
 use self::slab::PageSlab;
 pub use crate::entity::{LastApplied, LevelFacts, PageFacts};
+use crate::view_cpu::ViewSampler;
 
 /// The entities of a set of ranges that do not overlap.
 #[derive(Debug)]
@@ -127,6 +128,7 @@ pub struct Shard {
     sweep: SweepCursor,
     scratch: WriteBuffers,
     read_buffers: ReadBuffers,
+    view_sampler: ViewSampler,
     /// Whether reads may cache merged tiles in their pages.
     is_caching: bool,
 }
@@ -152,8 +154,14 @@ impl Shard {
             sweep: SweepCursor::default(),
             scratch: WriteBuffers::default(),
             read_buffers: ReadBuffers::default(),
+            view_sampler: ViewSampler::default(),
             is_caching: true,
         }
+    }
+
+    /// Sets what times the rows that are applied.
+    pub fn set_view_sampler(&mut self, sampler: ViewSampler) {
+        self.view_sampler = sampler;
     }
 
     /// Registers an older plan, for frames from before an activation.

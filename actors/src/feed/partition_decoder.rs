@@ -15,6 +15,7 @@ use crate::decode::RoundingTally;
 use crate::decode::{AbsenceReport, DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use crate::ownership::control::ActivationHistory;
 use crate::schemas::NeededSchema;
+use crate::view_cpu::ViewSampler;
 
 /// Switches plans at the activation offsets of the control log.
 #[derive(Debug)]
@@ -59,6 +60,11 @@ impl PartitionDecoder {
             ready: Vec::new(),
             needed_schema: None,
         }
+    }
+
+    /// What times the rows that the views make of each record.
+    pub fn view_sampler(&mut self) -> &mut ViewSampler {
+        &mut self.interpreter.chunk.view_sampler
     }
 
     /// Adopts newer activations. None of them may start before the current offset.

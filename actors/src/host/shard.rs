@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::limits::{READ_STEPS_MAX, SLICE_WORDS};
+use featuregrid_protocol::limits::SLICE_WORDS;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions, offsets};
 use featuregrid_protocol::range::RangeId;
@@ -27,14 +27,11 @@ use tokio::sync::oneshot;
 
 use super::handle::ShardHandle;
 use super::message::{
-    EntityLookup, OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadItem, ShardReadOutcome,
-    ShardReadReply, ShardStatus,
+    OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardReadReply, ShardStatus,
 };
-use super::meter::AnswerCharge;
-use crate::shard::{
-    ActorFacts, AnswerTable, BoundedShard, FrameBatch, HashedKey, MemoryBound, ResultSelection, ScanProgress,
-    ScannedRange, Shard,
-};
+use super::read::answer_items;
+use crate::shard::{ActorFacts, BoundedShard, FrameBatch, MemoryBound, ScanProgress, ScannedRange, Shard};
+use crate::view_cpu::ViewSampler;
 
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
 pub type ApplyHook = Arc<dyn Fn(&Frame, &mut dyn FnMut()) + Send + Sync>;
@@ -51,6 +48,7 @@ pub struct ShardArguments {
     pub bound: Option<MemoryBound>,
     pub apply_hook: ApplyHook,
     pub slice_hook: SliceHook,
+    pub view_sampler: ViewSampler,
 }
 
 pub struct ShardStart {
@@ -62,35 +60,13 @@ pub struct ShardStart {
 /// A waiting request: the ranges, the offsets that they must reach, and where to reply.
 type PositionsRequest = (Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>);
 
-/// Caches the offsets of a *frontier*, the log positions that several ranges share, during one read.
-struct CachedFrontier {
-    id: usize,
-    offsets: Arc<OffsetVector>,
-    /// Whether `offsets` are at least those that the read requires.
-    is_caught_up: bool,
-}
-
-impl CachedFrontier {
-    /// Returns the frontier of a key, and replaces `cache` if that holds another one. `None` if the shard lacks the
-    /// key's range.
-    #[inline]
-    fn of<'c>(cache: &'c mut Option<Self>, shard: &Shard, hash: KeyHash, required: &OffsetVector) -> Option<&'c Self> {
-        let id = shard.frontier_of(hash)?;
-        if cache.as_ref().is_none_or(|cached| cached.id != id) {
-            let reached = offsets(shard.positions(shard.range_of(hash)?)?);
-            let is_caught_up = reached.covers(required);
-            *cache = Some(Self { id, offsets: Arc::new(reached), is_caught_up });
-        }
-        cache.as_ref()
-    }
-}
-
 pub struct ShardActor;
 
 pub struct ShardState {
     shard: BoundedShard,
     apply_hook: ApplyHook,
     slice_hook: SliceHook,
+    read_sampler: ViewSampler,
     /// Where to reply for each snapshot scan in progress.
     scans: BTreeMap<RangeId, oneshot::Sender<Option<ScannedRange>>>,
     waiting: Vec<PositionsRequest>,
@@ -129,9 +105,20 @@ impl Actor for ShardActor {
         _: ActorRef<ShardMessage>,
         ShardStart { arguments, bytes }: ShardStart,
     ) -> Result<ShardState, ActorProcessingErr> {
-        let ShardArguments { plan, bound, apply_hook, slice_hook } = arguments;
-        let shard = BoundedShard::new(Shard::new(plan), bound);
-        Ok(ShardState { shard, apply_hook, slice_hook, scans: BTreeMap::new(), waiting: Vec::new(), reads: 0, bytes })
+        let ShardArguments { plan, bound, apply_hook, slice_hook, view_sampler } = arguments;
+        let mut shard = Shard::new(plan);
+        shard.set_view_sampler(view_sampler.clone());
+        let shard = BoundedShard::new(shard, bound);
+        Ok(ShardState {
+            shard,
+            apply_hook,
+            slice_hook,
+            read_sampler: view_sampler,
+            scans: BTreeMap::new(),
+            waiting: Vec::new(),
+            reads: 0,
+            bytes,
+        })
     }
 
     async fn handle(
@@ -155,8 +142,9 @@ impl Actor for ShardActor {
             }
             ShardMessage::Read(_, _, reply) if reply.is_closed() => {}
             ShardMessage::Read(read, permit, reply) => {
-                let answered = state.read(read)?;
-                drop(permit);
+                let answered = state.read(&read)?;
+                // The read holds memory of its caller until it is dropped.
+                drop((read, permit));
                 let _ = reply.send(answered);
             }
             ShardMessage::Evaluate(sink, tasks, reply) => {
@@ -338,10 +326,7 @@ impl ShardState {
         self.enforce_memory_limit()
     }
 
-    /// Answers a batch of *items*, each of which pairs an entity with a *selection*: a view and some of its features.
-    /// The values (*readings*) of all items go into one table, and each item's outcome has its row or why there is
-    /// none.
-    fn read(&mut self, read: ShardRead) -> io::Result<ShardReadReply> {
+    fn read(&mut self, read: &ShardRead) -> io::Result<ShardReadReply> {
         self.reads += 1;
         if read.index != self.shard.shard().plan().index {
             let outcomes = vec![ShardReadOutcome::Redefined; read.items.len()];
@@ -349,78 +334,15 @@ impl ShardState {
         }
 
         let bytes_before = self.shard.shard().statistics().page_bytes();
-        let shard = self.shard.with_entities(read.items.iter().map(|item| item.hash))?;
-        let readings = read.items.iter().map(|item| read.selections[item.selection].results.len()).sum();
-        let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
-        let mut outcomes = Vec::with_capacity(read.items.len());
-        // The memory that is reserved for the answers. `follow` and `raise_to` reserve more, or return `false`.
-        let mut charge = AnswerCharge::new(read.meter);
-        // Set when the batch exceeds a limit, and then replaces the outcomes of all items.
-        let mut refusal = None;
-        // The shard counts expression steps cumulatively, so the limit is relative to the current count.
-        let steps_max = shard.reader().derivation_steps() + READ_STEPS_MAX;
-        let mut last_read = None;
-
-        // Callers sort by range, so consecutive items usually have the same frontier.
-        let mut cached_frontier: Option<CachedFrontier> = None;
-        // Returns `None` if the shard lacks the item's range or view.
-        let mut answer = |shard: &mut Shard, ShardReadItem { entity, selection, hash }| {
-            if refusal.is_some() {
-                return refusal;
-            }
-            let frontier = CachedFrontier::of(&mut cached_frontier, shard, hash, &read.at_least)?;
-            if !frontier.is_caught_up {
-                return Some(ShardReadOutcome::Behind);
-            }
-
-            let ResultSelection { view, results } = &read.selections[selection];
-            let EntityLookup { key, as_of } = &read.entities[entity];
-            let request_values = read.sent.get(selection).map(|columns| columns.row(entity)).unwrap_or_default();
-            let first_reading = answers.next_reading();
-            // Consecutive items often read the same entity, as when one user is scored against many candidates. The
-            // shard can then reuse the windows that it has just evaluated.
-            let current = Some((hash, selection, *as_of, key));
-            let previous = last_read.take();
-            if previous == current {
-                shard.reader().repeat_read();
-            }
-            let context = shard.reader().read_into(
-                *view,
-                results,
-                HashedKey { hash, key },
-                *as_of,
-                request_values,
-                &mut answers,
-            )?;
-            last_read = current;
-
-            if shard.reader().derivation_steps() > steps_max {
-                refusal = Some(ShardReadOutcome::TooManySteps);
-            } else if !charge.follow(answers.bytes()) {
-                refusal = Some(ShardReadOutcome::NoMemory);
-            }
-            Some(ShardReadOutcome::Answered(answers.end_row(first_reading, context, &frontier.offsets)))
-        };
-
-        // `key_of` lets the shard prefetch the pages of the next items.
-        let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
-        shard.for_each_read(&read.items, key_of, |shard, item| {
-            outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));
-        });
-        // `follow` reserves memory only in large steps, so reserve the exact size now.
-        if refusal.is_none() {
-            let fits = charge.raise_to(answers.bytes());
-            refusal = (!fits).then_some(ShardReadOutcome::NoMemory);
-        }
-        if let Some(refusal) = refusal {
-            outcomes.fill(refusal);
-        }
+        let hashes = read.items.iter().map(|item| item.hash);
+        let answer = |shard: &mut Shard| answer_items(shard, read, &mut self.read_sampler);
+        let reply = self.shard.read_views(hashes, &read.selections, answer)?;
 
         // A read adds memory if it reloads evicted entities, or caches merged aggregates.
         if self.shard.shard().statistics().page_bytes() > bytes_before {
             self.enforce_memory_limit()?;
         }
-        Ok(ShardReadReply { outcomes, answers, charge })
+        Ok(reply)
     }
 
     fn inspect(&mut self, view: usize, key: &[u8]) -> io::Result<Option<ActorFacts>> {

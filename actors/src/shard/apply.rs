@@ -39,6 +39,7 @@ use super::slab::PageSlab;
 use super::translate::{TranslatedValues, translations};
 use crate::dedup::KnownIds;
 use crate::entity::IncomingRow;
+use crate::view_cpu::{ViewSampler, ViewWork};
 
 /// The bit mask with which a row updates every column of a ladder.
 const ALL_COLUMNS: u64 = u64::MAX;
@@ -57,6 +58,7 @@ pub(super) struct FrameApplier<'s> {
     pub(super) frontiers: &'s mut FrontierTable,
     pub(super) slab: &'s mut PageSlab,
     pub(super) scratch: &'s mut WriteBuffers,
+    view_sampler: &'s mut ViewSampler,
 }
 
 impl Shard {
@@ -67,6 +69,7 @@ impl Shard {
             frontiers: &mut self.frontiers,
             slab: &mut self.slab,
             scratch: &mut self.scratch,
+            view_sampler: &mut self.view_sampler,
         }
     }
 
@@ -225,8 +228,12 @@ impl FrameApplier<'_> {
             if frame.chunk.index == state.layout.plan.index {
                 let is_deferred = defer_row(state, frame.partition, &row, self.frontiers.positions(state.frontier));
                 if !is_deferred {
+                    let sample = self.view_sampler.begin();
                     let is_handled = apply_row(state, self.slab, self.scratch, frame.partition, &row, hint);
                     rows += usize::from(is_handled);
+                    if let Some(sample) = sample {
+                        sample.end(&state.layout.plan, usize::from(row.head.view), ViewWork::Ingest);
+                    }
                 }
             } else if let Some(plan) = self.plans.get(frame.chunk.index) {
                 let is_handled = apply_older(plan, state, self.slab, self.scratch, frame, &row);

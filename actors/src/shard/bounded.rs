@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SLICE_WORDS;
 use featuregrid_protocol::limits::{EVICTED_BYTES_MIN, RELOAD_BATCH_MAX};
@@ -23,7 +24,7 @@ use featuregrid_protocol::snapshot::{SnapshotPage, seal_pages, unseal_pages};
 pub use self::cleanup::CleanupProgress;
 use self::cleanup::EvictionCleanup;
 use super::expiry::{SweepBudget, SweepProgress};
-use super::{EvictedRecord, RecordQuery, ScanProgress, Shard, StoredKey, StoredRow, TableSection};
+use super::{EvictedRecord, RecordQuery, ResultSelection, ScanProgress, Shard, StoredKey, StoredRow, TableSection};
 
 /// The maximum size of one eviction batch, whose pages are in memory twice until they are written.
 const EVICTED_BYTES_MAX: usize = 2 << 20;
@@ -217,6 +218,34 @@ impl BoundedShard {
         self.reload(&numbers)
     }
 
+    /// Calls `read` while the pages that these entities have in these views are in memory. `read` must not use the shard
+    /// for anything but reading them.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::with_entities`].
+    pub fn read_views<T>(
+        &mut self,
+        hashes: impl Iterator<Item = KeyHash>,
+        views: &[ResultSelection],
+        read: impl FnOnce(&mut Shard) -> T,
+    ) -> io::Result<T> {
+        let records = self.shard.evictor().records_for_read(hashes, views.len());
+        self.reload(&records.reloaded)?;
+
+        let mut borrowed = Vec::new();
+        for batch in records.borrowed.chunks(RELOAD_BATCH_MAX) {
+            let planned = views.iter().filter_map(|selection| self.shard.plan().views.get(selection.view));
+            let wanted = Vec::from_iter(planned.map(|view| view.id));
+            for record in self.read_pages(batch, |view| wanted.contains(&view))? {
+                self.shard.evictor().borrow(record, &mut borrowed).map_err(io::Error::other)?;
+            }
+        }
+
+        let result = read(&mut self.shard);
+        self.shard.evictor().drop_borrowed(borrowed);
+        Ok(result)
+    }
+
     /// Reloads the entities that a frame changes and returns the shard.
     ///
     /// # Errors
@@ -398,6 +427,10 @@ impl BoundedShard {
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<EvictedRecord>> {
+        self.read_pages(numbers, |_| true)
+    }
+
+    fn read_pages(&mut self, numbers: &[u64], is_wanted: impl Fn(ViewId) -> bool) -> io::Result<Vec<EvictedRecord>> {
         let Some(MemoryBound { store, .. }) = &mut self.bound else { return Ok(Vec::new()) };
         if numbers.is_empty() {
             return Ok(Vec::new());
@@ -405,7 +438,7 @@ impl BoundedShard {
 
         let sealed = store.read(numbers)?;
         let record = |(number, bytes): (&u64, Vec<u8>)| {
-            let pages = unseal_pages(&bytes).map_err(io::Error::other)?;
+            let pages = unseal_pages(&bytes, &is_wanted).map_err(io::Error::other)?;
             Ok(EvictedRecord { number: *number, pages })
         };
         numbers.iter().zip(sealed).map(record).collect()

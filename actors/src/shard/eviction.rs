@@ -3,7 +3,7 @@
 //!
 //! An entity's state consists of *pages*, one for each *ladder* (a series of aggregated time slices). All pages with
 //! the same key hash are evicted together, as one immutable *record*. Only an entry in the range's `EvictedIndex` stays
-//! in memory.
+//! in memory. A read of a few of many views only borrows their pages; see `borrowing`.
 //!
 //! # Choosing the victims
 //!
@@ -24,6 +24,7 @@
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
+mod borrowing;
 mod origins;
 
 use std::collections::BTreeMap;
@@ -39,6 +40,7 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use hashbrown::HashTable;
 
+use self::borrowing::ReloadCredit;
 use self::origins::{OriginsId, OriginsTable, PageOrigins};
 use super::frontier::FrontierTable;
 use super::install::insert_page;
@@ -105,6 +107,7 @@ pub(super) struct EvictionState {
     /// Records that can be deleted.
     obsolete: Vec<u64>,
     origins: OriginsTable,
+    credit: ReloadCredit,
 }
 
 impl EvictedIndex {
@@ -246,19 +249,24 @@ impl ShardRanges {
     /// The record numbers of the evicted entities among `hashes`, ascending. Pass the records to
     /// [`EntityEvictor::reload`] before accessing these keys.
     pub(super) fn evicted_records(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<u64> {
-        let mut numbers = Vec::new();
+        self.evicted_among(hashes).into_iter().map(|evicted| evicted.number).collect()
+    }
+
+    /// In the order of their record numbers.
+    fn evicted_among(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<EvictedEntity> {
+        let mut entities = Vec::new();
         if !self.has_evicted() {
-            return numbers;
+            return entities;
         }
 
         for hash in hashes {
             let Some(at) = self.find(hash) else { continue };
             let with_hash = self[at].evicted.entities.iter_hash(spread(hash.0));
-            numbers.extend(with_hash.filter(|evicted| evicted.hash == hash.0).map(|evicted| evicted.number));
+            entities.extend(with_hash.filter(|evicted| evicted.hash == hash.0));
         }
-        numbers.sort_unstable();
-        numbers.dedup();
-        numbers
+        entities.sort_unstable_by_key(|evicted: &EvictedEntity| evicted.number);
+        entities.dedup_by_key(|evicted| evicted.number);
+        entities
     }
 
     /// The record numbers of all evicted entities of a range, ascending.

@@ -201,13 +201,13 @@ pub(super) fn decode_page(
     Ok((ladder, page))
 }
 
-/// Decodes and validates a page, and inserts it in place of any older one.
+/// Decodes and validates a page, and inserts it in place of any older one. Returns its ladder in the layout.
 pub(super) fn insert_page(
     state: &mut RangeState,
     slab: &mut PageSlab,
     stored: &SnapshotPage,
     mark: PageMark,
-) -> Result<(), InstallError> {
+) -> Result<usize, InstallError> {
     let RangeState { range, ref layout, ref mut tables, .. } = *state;
     let key = &stored.key;
     let hash = KeyHash::of(key);
@@ -232,5 +232,5 @@ pub(super) fn insert_page(
             table.insert_unique(spread(hash.0), PageEntry { hash: hash.0, slot, mark }, |entry| spread(entry.hash));
         }
     }
-    Ok(())
+    Ok(ladder)
 }

@@ -34,6 +34,12 @@ pub fn monotonic() -> MonotonicTime {
     MonotonicTime(elapsed.tv_sec * 1_000_000 + elapsed.tv_nsec / 1_000)
 }
 
+/// The CPU time that the calling thread has used.
+#[must_use]
+pub fn thread_cpu() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
 /// Sleeps until the next multiple of `interval` since the first call. Periodic tasks then wake up together, which costs
 /// an idle process little more than one of them.
 pub async fn next_tick(interval: Duration) {

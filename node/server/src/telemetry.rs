@@ -30,6 +30,7 @@ pub mod sinks;
 mod tables;
 pub mod traceparent;
 pub mod traces;
+mod view_cpu;
 pub(crate) mod watchdog;
 
 pub use clients::ClientLibrary;

@@ -40,13 +40,35 @@ impl SnapshotPage {
     }
 
     pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
+        EncodedPage::take(input).map(Self::from)
+    }
+}
+
+/// A page whose key and state are still in their input.
+struct EncodedPage<'a> {
+    view: ViewId,
+    ladder: u16,
+    key: &'a [u8],
+    bytes: &'a [u8],
+}
+
+impl<'a> EncodedPage<'a> {
+    #[inline]
+    fn take(input: &mut ByteReader<'a>) -> Result<Self, CorruptState> {
         let view = ViewId(input.small()?);
         let ladder = input.small()?;
         let mut take_bytes = || {
             let length = input.count()?;
-            input.take(length).map(<[u8]>::to_vec)
+            input.take(length)
         };
         Ok(Self { view, ladder, key: take_bytes()?, bytes: take_bytes()? })
+    }
+}
+
+impl From<EncodedPage<'_>> for SnapshotPage {
+    #[inline]
+    fn from(EncodedPage { view, ladder, key, bytes }: EncodedPage<'_>) -> Self {
+        Self { view, ladder, key: key.to_vec(), bytes: bytes.to_vec() }
     }
 }
 
@@ -64,8 +86,8 @@ pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
     out
 }
 
-/// Verifies and decodes the output of [`seal_pages`].
-pub fn unseal_pages(bytes: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
+/// Verifies the output of [`seal_pages`], and returns the pages of the wanted views.
+pub fn unseal_pages(bytes: &[u8], is_wanted: impl Fn(ViewId) -> bool) -> Result<Vec<SnapshotPage>, CorruptState> {
     let mut input = match bytes.split_last_chunk() {
         Some((content, checksum)) if crc32c::crc32c(content) == u32::from_le_bytes(*checksum) => ByteReader(content),
         _ => return Err(CorruptState("a checksum does not match")),
@@ -73,7 +95,10 @@ pub fn unseal_pages(bytes: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
 
     let mut pages = Vec::new();
     while !input.0.is_empty() {
-        pages.push(SnapshotPage::take(&mut input)?);
+        let page = EncodedPage::take(&mut input)?;
+        if is_wanted(page.view) {
+            pages.push(page.into());
+        }
     }
     Ok(pages)
 }

@@ -101,6 +101,7 @@ fn child(shard_handle: &ShardSlot, plan: &Arc<Plan>) -> SupervisedChild {
             bound,
             apply_hook: Arc::new(|_, fold| fold()),
             slice_hook: Arc::new(|slice| slice()),
+            view_sampler: Default::default(),
         };
         let starting = async move {
             let handle = ShardActor::start(arguments, supervisor).await?;

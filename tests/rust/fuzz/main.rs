@@ -55,7 +55,7 @@ fuzz_target!(|bytes: &[u8]| {
         0 => drop(read_part(bytes)),
         1 => drop(read_part(&part_with_head(bytes))),
         2 => page(bytes),
-        3 => drop(unseal_pages(&sealed(bytes))),
+        3 => drop(unseal_pages(&sealed(bytes), |_| true)),
         4 => payloads::decode(&payloads::AVRO, bytes),
         5 => payloads::decode(&payloads::PROTOBUF, bytes),
         6 => payloads::decode(&payloads::CSV, bytes),

@@ -25,6 +25,7 @@ use crate::decode::record::{DeadReason, ParsedRecord, RecordOutcome};
 use crate::decode::record_reader::source_of;
 use crate::decode::rounding::RoundingTally;
 use crate::decode::trigger::TriggerProjector;
+use crate::view_cpu::{ViewSampler, ViewWork};
 
 /// The position of a partition, and everything that its records have produced since the last cut.
 #[derive(Debug)]
@@ -36,6 +37,7 @@ pub(crate) struct ChunkBuilder {
     imported_until: Timestamp,
     pub(super) projectors: Vec<ViewProjector>,
     pub(super) triggers: Option<Box<TriggerProjector>>,
+    pub(crate) view_sampler: ViewSampler,
 
     pub(super) position: PartitionPosition,
     pub(super) open: OpenChunk,
@@ -93,6 +95,7 @@ impl ChunkBuilder {
             partition,
             projectors,
             triggers: None,
+            view_sampler: ViewSampler::default(),
             position: start,
             ended: None,
             last_record: LastRecord::default(),
@@ -231,7 +234,12 @@ impl ChunkBuilder {
             {
                 continue;
             }
-            match projector.project(input, undecided, &mut self.open.rows, &mut self.faults) {
+            let sample = self.view_sampler.begin();
+            let outcome = projector.project(input, undecided, &mut self.open.rows, &mut self.faults);
+            if let Some(sample) = sample {
+                sample.end(&self.plan, usize::from(projector.index), ViewWork::Ingest);
+            }
+            match outcome {
                 ProjectionOutcome::Unmatched => {}
                 ProjectionOutcome::Row => {
                     counters.rows += 1;

@@ -37,6 +37,7 @@ use crate::decode::placeholder::UNAVAILABLE;
 use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector, UndecidedRecords};
 use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 use crate::decode::record_reader::RecordReader;
+use crate::view_cpu::ViewWork;
 
 /// The row that a record changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -295,7 +296,11 @@ impl ChangeClassifier<'_> {
         };
         let faults = &mut FieldFaults::default();
         for (projector, counters) in self.chunk.projectors.iter_mut().zip(&mut self.chunk.open.views) {
+            let sample = self.chunk.view_sampler.begin();
             let outcome = projector.project(&input, undecided, &mut self.chunk.open.rows, faults);
+            if let Some(sample) = sample {
+                sample.end(&self.reader.plan, usize::from(projector.index), ViewWork::Ingest);
+            }
             counters.rows += u64::from(outcome == ProjectionOutcome::Row);
         }
     }

@@ -4,8 +4,9 @@ use std::iter::once;
 use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::plan::{LadderLevel, LadderPlan, Plan};
+use featuregrid_protocol::plan::{LadderLevel, LadderPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -16,7 +17,9 @@ use super::support::{
     SECOND, ShardTestEvent, ShardTestLog, columns, events, key_bytes, measures, plan, plans, schedules, shard,
     six_events, source, view,
 };
-use crate::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, ScanProgress, Shard, SweepBudget};
+use crate::shard::{
+    BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, ResultSelection, ScanProgress, Shard, SweepBudget,
+};
 use crate::window::AsOf;
 
 /// An operation between two frames.
@@ -93,8 +96,9 @@ impl ShardPair {
             TestStep::Read { key } => {
                 let key = key_bytes(key);
                 let as_of = AsOf::Now { clock: Timestamp(0) };
-                let reading = self.bounded.with_entities(once(KeyHash::of(&key))).unwrap().read(0, &key, as_of);
-                prop_assert_eq!(reading, self.reference.read(0, &key, as_of));
+                let views = [ResultSelection::whole(self.reference.plan(), 0)];
+                let reading = self.bounded.read_views(once(KeyHash::of(&key)), &views, |it| it.read(0, &key, as_of));
+                prop_assert_eq!(reading.unwrap(), self.reference.read(0, &key, as_of));
             }
             TestStep::Begin { base } => {
                 let since = self.since().filter(|_| !base);
@@ -154,13 +158,22 @@ impl ShardPair {
     }
 }
 
+fn with_copies_of_view(plan: &Plan, views: u64) -> Arc<Plan> {
+    let view = &plan.views[0];
+    let copies = (0..views).map(|number| ViewPlan { id: ViewId(view.id.0 + number), ..view.clone() });
+    Arc::new(Plan { views: Vec::from_iter(copies).into(), ..plan.clone() })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(200)))]
 
     #[test]
     fn eviction_is_not_observable(
         plan in plans(), list in events(), schedule in schedules(), acts in acts(), split in 0u32..3, which: usize,
+        views in prop_oneof![4 => Just(1), 1 => Just(8)],
     ) {
+        // With eight views, most reads only borrow their pages.
+        let plan = with_copies_of_view(&plan, views);
         let log = ShardTestLog::new(&list);
         let mut pair = ShardPair::new(&plan, 1 << split, which);
         for (number, (partition, from, to)) in schedule.cuts(&log).into_iter().enumerate() {
@@ -227,6 +240,23 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
     pair.act(TestStep::Begin { base: true }).unwrap();
     assert_eq!((pair.bounded.shard().statistics().evicted(), pair.bounded.shard().statistics().entities()), (0, 1));
     pair.end().unwrap();
+    pair.compare().unwrap();
+}
+
+#[test]
+fn reads_of_one_view_among_many_leave_an_entity_evicted_until_they_have_paid_for_its_reload() {
+    let plan = with_copies_of_view(&activation::plans((false, false)).0, 20);
+    let list = six_events();
+    let mut pair = ShardPair::new(&plan, 1, 0);
+    pair.apply(&ShardTestLog::new(&list).frame(&plan, 0, 0, 5));
+    pair.bounded.enforce_limit().unwrap();
+    let entities = pair.bounded.shard().statistics().entities();
+
+    for reads in 1..=20 {
+        pair.act(TestStep::Read { key: list[0].key.unwrap() }).unwrap();
+        assert_eq!(pair.bounded.reloaded(), reads / 20);
+        assert_eq!(pair.bounded.shard().statistics().entities(), entities);
+    }
     pair.compare().unwrap();
 }
 

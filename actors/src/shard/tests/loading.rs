@@ -121,6 +121,7 @@ async fn reads_are_answered_between_the_slices_of_a_restore() {
         bound: None,
         apply_hook: Arc::new(|_, fold| fold()),
         slice_hook: Arc::new(|slice| slice()),
+        view_sampler: Default::default(),
     };
     let handle = ShardActor::start(arguments, supervisor.get_cell()).await.unwrap();
     // It requires no offsets, like a read with `max_staleness`.

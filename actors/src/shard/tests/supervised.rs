@@ -62,6 +62,7 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> SupervisedChild {
                 bound: None,
                 apply_hook: Arc::new(|_, fold| fold()),
                 slice_hook: Arc::new(|slice| slice()),
+                view_sampler: Default::default(),
             };
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
@@ -202,8 +203,13 @@ async fn frames_wait_in_one_batch_until_they_are_needed() {
         fold();
     });
     let supervisor = ActorSupervisor::start(Vec::new()).await.unwrap();
-    let arguments =
-        ShardArguments { plan: Arc::clone(&plan), bound: None, apply_hook, slice_hook: Arc::new(|slice| slice()) };
+    let arguments = ShardArguments {
+        plan: Arc::clone(&plan),
+        bound: None,
+        apply_hook,
+        slice_hook: Arc::new(|slice| slice()),
+        view_sampler: Default::default(),
+    };
     let handle = ShardActor::start(arguments, supervisor.get_cell()).await.unwrap();
     let history = Arc::new(ActivationHistory::new(Arc::clone(&plan)));
     let request = InstallRequest { range: RangeId::WHOLE, manifest: None, parts: Vec::new(), history, starts: start() };

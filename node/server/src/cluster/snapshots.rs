@@ -45,6 +45,7 @@ use super::ownership::{OwnershipHandle, SnapshotCommitError};
 use crate::machine::affordable;
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
+use crate::telemetry::AtomicHistogram;
 
 /// How often the scheduler is polled, and thus how late a snapshot may begin.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -158,6 +159,7 @@ struct SnapshotContext {
     applied: AppliedRecordsFn,
     scheduler: Arc<Mutex<SnapshotScheduler>>,
     durability: Arc<SnapshotCounters>,
+    durations: AtomicHistogram,
     /// Whether the lease's record of the offsets of idle ranges has run out of room. Idle ranges are then committed
     /// like the others.
     is_record_full: Arc<AtomicBool>,
@@ -186,6 +188,7 @@ impl SnapshotTask {
         ownership: OwnershipHandle,
         interval: Span,
         applied: AppliedRecordsFn,
+        durations: AtomicHistogram,
     ) -> Self {
         let context = SnapshotContext {
             router,
@@ -194,6 +197,7 @@ impl SnapshotTask {
             applied,
             scheduler: Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS))),
             durability: Arc::default(),
+            durations,
             is_record_full: Arc::default(),
         };
         let task = tasks::spawn(TaskKind::Snapshots, context.clone(), async |context| {
@@ -348,6 +352,7 @@ impl SnapshotContext {
             return Ok(AttemptOutcome::Idle);
         }
 
+        let begin = clock::monotonic();
         let mut scanned = shard
             .scan(range, SnapshotScope::next(&manifest, &plan))
             .await
@@ -360,7 +365,7 @@ impl SnapshotContext {
             let reached = self.progress.with_starts(all_offsets(&scanned.head().positions));
             scanned.erasure = scanned_plan.erasures.last_passed(&reached);
         }
-        self.encode_and_commit(range, scanned).await
+        self.encode_and_commit(range, scanned).await.inspect(|_| self.durations.observe(clock::monotonic() - begin))
     }
 
     /// Stores a scanned range as a part. Waits first until the limit on pending uploads has room for it.

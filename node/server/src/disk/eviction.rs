@@ -1,30 +1,25 @@
-//! Stores the evicted entities of one shard in a temporary redb file. Each entity is one *record*, addressed by a
-//! number.
+//! Stores the evicted entities of one shard in a temporary file. Each entity is one *record*, addressed by a number.
 //!
 //! The content can be rebuilt from snapshots and the log, so the file is unlinked, starts empty and is never synced.
 //! Any error stops the shard, which restarts with a new file.
 
 mod blocks;
+mod extents;
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use featuregrid_actors::shard::EvictionStore;
 use featuregrid_base::clock;
-use redb::{BackendError, Builder, StorageBackend};
 
 use self::blocks::RecordBlocks;
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
-/// The maximum size of redb's page cache for one shard. The cache holds the inner B-tree pages, and the OS caches the
-/// rest.
-const CACHE_BYTES_MAX: usize = 2 << 20;
 /// Disk space that eviction leaves free for other writers.
 const FREE_BYTES_MIN: u64 = 1 << 30;
-/// Free disk space that a deletion needs, because redb copies the pages that it changes.
+/// Free disk space that a deletion needs, because the remaining records of a block move.
 const DELETION_FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// Where shards store evicted entities.
@@ -33,8 +28,6 @@ pub struct EvictionFolder {
     pub path: PathBuf,
     /// Bytes of records that each shard may keep there.
     pub bytes: u64,
-    /// Memory for the pages of the file.
-    pub cache_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -50,28 +43,17 @@ struct EvictionFile {
 impl EvictionFolder {
     /// Creates an empty eviction file.
     pub fn open(&self, metrics: Arc<NodeMetrics>) -> io::Result<Box<dyn EvictionStore>> {
-        Ok(Box::new(EvictionFile::new(self.create()?, self.clone(), metrics)?))
+        Ok(Box::new(EvictionFile { blocks: self.create()?, older: None, folder: self.clone(), metrics }))
     }
 
-    fn create(&self) -> io::Result<Unsynced> {
+    fn create(&self) -> io::Result<RecordBlocks> {
         let path = self
             .path
             .join(format!("passive-{}", featuregrid_object_store::local::hex(&featuregrid_base::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         // Unlink it now, so that the space is freed however the process exits.
         std::fs::remove_file(&path)?;
-        Ok(Unsynced(file))
-    }
-
-    fn blocks_in(&self, file: impl StorageBackend) -> io::Result<RecordBlocks> {
-        let opened = Builder::new().set_cache_size(self.cache_bytes.min(CACHE_BYTES_MAX)).create_with_backend(file);
-        opened.map(RecordBlocks::new).map_err(io::Error::other)
-    }
-}
-
-impl EvictionFile {
-    fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<NodeMetrics>) -> io::Result<Self> {
-        Ok(Self { blocks: folder.blocks_in(file)?, older: None, folder, metrics })
+        Ok(RecordBlocks::new(file))
     }
 }
 
@@ -90,21 +72,20 @@ impl EvictionStore for EvictionFile {
 
     fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
         if let Some(older) = &mut self.older {
-            older.write(&[], gone).map_err(io::Error::other)?;
+            older.write(&[], gone)?;
         }
-        self.blocks.write(records, gone).map_err(io::Error::other)
+        self.blocks.write(records, gone)
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>> {
         let begin = clock::monotonic();
         let mut records = Vec::with_capacity(numbers.len());
-        if let Some(older) = &mut self.older {
+        if let Some(older) = &self.older {
             // The numbers ascend, and the older file has the lowest ones, so its records come first.
             let in_older = &numbers[..numbers.partition_point(|number| older.holds(*number))];
-            records.extend(older.read(in_older).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?);
+            records.extend(older.read(in_older)?);
         }
-        let rest = self.blocks.read(&numbers[records.len()..]).map_err(io::Error::other)?;
-        records.extend(rest.ok_or(io::ErrorKind::NotFound)?);
+        records.extend(self.blocks.read(&numbers[records.len()..])?);
 
         self.metrics.record_stage(PipelineStage::Activate, clock::monotonic() - begin);
         Ok(records)
@@ -114,10 +95,10 @@ impl EvictionStore for EvictionFile {
     fn copy_slice(&mut self) -> io::Result<bool> {
         let mut older = match self.older.take() {
             Some(older) => older,
-            None => std::mem::replace(&mut self.blocks, self.folder.blocks_in(self.folder.create()?)?),
+            None => std::mem::replace(&mut self.blocks, self.folder.create()?),
         };
 
-        let has_more = self.blocks.take_from(&mut older).map_err(io::Error::other)?;
+        let has_more = self.blocks.take_from(&mut older)?;
         if has_more {
             self.older = Some(older);
         } else {
@@ -128,35 +109,8 @@ impl EvictionStore for EvictionFile {
     }
 }
 
-/// A redb backend that never syncs.
-#[derive(Debug)]
-struct Unsynced(File);
-
-impl StorageBackend for Unsynced {
-    fn len(&self) -> Result<u64, BackendError> {
-        Ok(self.0.metadata()?.len())
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        Ok(self.0.read_exact_at(out, offset)?)
-    }
-
-    fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        Ok(self.0.set_len(len)?)
-    }
-
-    fn sync_data(&self) -> Result<(), BackendError> {
-        Ok(())
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        Ok(self.0.write_all_at(data, offset)?)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use featuregrid_fixtures::sim_disk::{DiskFault, SimDisk};
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
@@ -173,31 +127,22 @@ mod tests {
 
     #[test]
     fn disk_failure_returns_an_error_and_no_wrong_record() {
-        let metrics = metrics();
-        let mut failed = 0;
-        for seed in 0..200 {
-            let disk = SimDisk::new(seed);
-            let folder = EvictionFolder { path: std::env::temp_dir(), bytes: u64::MAX, cache_bytes: 1 << 20 };
-            let mut file = EvictionFile::new(disk.clone(), folder, Arc::clone(&metrics)).unwrap();
-            disk.fail_after(seed, DiskFault::Refusal(io::ErrorKind::StorageFull));
-            for turn in 0..20 {
-                let all: Vec<_> = (turn * 10..turn * 10 + 10).map(record).collect();
-                let numbers: Vec<u64> = all.iter().map(|(number, _)| *number).collect();
-                let read = file.write(&all, &[]).and_then(|()| file.read(&numbers));
-                let Ok(read) = read else {
-                    failed += 1;
-                    break;
-                };
-                assert_eq!(read, all.into_iter().map(|(_, bytes)| bytes).collect::<Vec<_>>());
-            }
-        }
-        assert!(failed > 100, "{failed} files failed");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let records = Vec::from_iter((0..20).map(record));
+        let mut read_only = RecordBlocks::new(std::fs::File::open(&file).unwrap());
+        assert!(read_only.write(&records, &[]).is_err());
+
+        let mut blocks = RecordBlocks::new(file.reopen().unwrap());
+        blocks.write(&records, &[]).unwrap();
+        file.as_file().set_len(10_000).unwrap();
+        assert_eq!(blocks.read(&[7]).unwrap(), [record(7).1]);
+        assert!(blocks.read(&[8]).is_err() && blocks.write(&[], &[18, 19]).is_err());
     }
 
     #[tokio::test]
     async fn copy_leaves_out_removed_records_while_the_file_is_used() {
         let folder = tempfile::tempdir().unwrap();
-        let at = EvictionFolder { path: folder.path().to_owned(), bytes: u64::MAX, cache_bytes: 1 << 20 };
+        let at = EvictionFolder { path: folder.path().to_owned(), bytes: u64::MAX };
         let mut file = at.open(metrics()).unwrap();
         file.write(&Vec::from_iter((0..600).map(record)), &[0]).unwrap();
         let mut live = 1..600;
@@ -214,7 +159,7 @@ mod tests {
     #[test]
     fn records_read_back_and_removal_frees_space() {
         let folder = tempfile::tempdir().unwrap();
-        let at = EvictionFolder { path: folder.path().to_owned(), bytes: 3000, cache_bytes: 1 << 20 };
+        let at = EvictionFolder { path: folder.path().to_owned(), bytes: 3000 };
         let mut file = at.open(metrics()).unwrap();
         let records: Vec<_> = (0..4).map(record).collect();
         file.write(&records, &[]).unwrap();

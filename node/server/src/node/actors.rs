@@ -107,9 +107,9 @@ impl ActorDependencies {
     /// Creates a shard's file for evicted entities. Returns `None` if eviction is disabled or the file cannot be
     /// created.
     fn eviction_store(&self) -> Option<Box<dyn EvictionStore>> {
-        let EvictionFolder { path, bytes, cache_bytes } = self.eviction_folder.clone()?;
+        let EvictionFolder { path, bytes } = self.eviction_folder.clone()?;
         let shards = self.context.assignment.shards();
-        let folder = EvictionFolder { path, bytes: bytes / shards as u64, cache_bytes: cache_bytes / shards };
+        let folder = EvictionFolder { path, bytes: bytes / shards as u64 };
 
         let opened = folder.open(Arc::clone(&self.context.metrics));
         if let Err(error) = &opened {
@@ -132,6 +132,7 @@ impl ActorDependencies {
             bound: Some(self.memory_bound()),
             apply_hook: fold_hook(&self.observer),
             slice_hook: slice_hook(&self.observer),
+            view_sampler: self.context.metrics.view_sampler(),
         };
         let handle = ShardActor::start(arguments, supervisor).await?;
         let cell = handle.cell();

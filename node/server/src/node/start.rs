@@ -489,11 +489,7 @@ fn actor_parts(settings: &NodeSettings, context: &IngestContext, ownership: &Own
         observer: Arc::new(ShardObserver::new(Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
         recovery: Arc::default(),
-        eviction_folder: (bytes > 0).then(|| EvictionFolder {
-            path: settings.data.folder().to_owned(),
-            bytes,
-            cache_bytes: memory::limit() / 64,
-        }),
+        eviction_folder: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
     }
 }
 
@@ -547,5 +543,6 @@ fn start_snapshots(interval: Span, services: &NodeServices) -> SnapshotTask {
         services.ownership.clone(),
         interval,
         applied,
+        services.metrics.snapshot_time.clone(),
     )
 }

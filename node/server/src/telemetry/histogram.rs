@@ -71,6 +71,22 @@ pub(super) const STAGE_EDGES: [Span; 14] = [
     Span::seconds(30),
 ];
 
+/// The edges for the snapshot of a range, which takes minutes if the range is large or the store is slow.
+pub(super) const SNAPSHOT_EDGES: [Span; 12] = [
+    Span::millis(10),
+    Span::millis(50),
+    Span::millis(100),
+    Span::millis(250),
+    Span::millis(500),
+    Span::seconds(1),
+    Span::millis(2500),
+    Span::seconds(5),
+    Span::seconds(10),
+    Span::seconds(30),
+    Span::seconds(60),
+    Span::seconds(300),
+];
+
 /// Clones count into the same buckets.
 #[derive(Clone, Debug)]
 pub struct AtomicHistogram(Arc<Inner>);

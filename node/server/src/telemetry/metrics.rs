@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::feed::FeedStatistics;
+use featuregrid_actors::view_cpu::ViewSampler;
 use featuregrid_admission::ReadRefusal;
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{self, ObstacleCause};
@@ -34,7 +35,7 @@ use super::derived::DerivedMeters;
 use super::erasure::ErasureMeters;
 use super::feature_status::FeatureStatusMeter;
 use super::health::HealthMeters;
-use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, HistogramCounts, READ_EDGES, STAGE_EDGES};
+use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, HistogramCounts, READ_EDGES, SNAPSHOT_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeters};
 use super::input_problems::InputProblems;
 use super::janitor::JanitorMeters;
@@ -42,6 +43,7 @@ use super::names::{MEMBER_STATES, MetricDescriptor};
 use super::sinks::SinkMeters;
 use super::tables::TableMeters;
 use super::traces::TracedRecords;
+use super::view_cpu::ViewCpuCounters;
 use super::{feature_status, names};
 use crate::machine::pending_upload_bytes_max;
 
@@ -128,6 +130,8 @@ pub struct NodeMetrics {
     /// From event time until visible to reads, measured after the initial catch-up.
     pub event_to_feature: AtomicHistogram,
     stages: [AtomicHistogram; STAGES.len()],
+    view_cpu: Arc<ViewCpuCounters>,
+    pub(crate) snapshot_time: AtomicHistogram,
     reads: Family<MetricLabels, AtomicHistogram, fn() -> AtomicHistogram>,
     /// The series of `reads` by API and outcome, each created on first use.
     read_series: [[OnceLock<AtomicHistogram>; REQUEST_OUTCOMES.len()]; READ_APIS.len()],
@@ -224,6 +228,7 @@ impl NodeMetrics {
         let sources = SourceMeters::new(registry, plan);
         let input_problems = InputProblems::new(registry);
         let rows = family(registry, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
+        let view_cpu = Arc::new(ViewCpuCounters::new(registry));
 
         let event_to_feature = AtomicHistogram::new(&FRESHNESS_EDGES);
         register(registry, &names::EVENT_TO_FEATURE, event_to_feature.clone());
@@ -239,6 +244,8 @@ impl NodeMetrics {
         let backpressure = family(registry, &names::BACKPRESSURE, SecondsCounter::default as fn() -> SecondsCounter);
 
         let snapshot_age = registered(registry, &names::SNAPSHOT_AGE);
+        let snapshot_time = AtomicHistogram::new(&SNAPSHOT_EDGES);
+        register(registry, &names::SNAPSHOT_TIME, snapshot_time.clone());
         let snapshot_bytes = registered(registry, &names::SNAPSHOT_BYTES);
 
         let history_events = registered(registry, &names::HISTORY_EVENTS);
@@ -333,6 +340,8 @@ impl NodeMetrics {
             health: HealthMeters::new(registry),
             partitions: Mutex::default(),
             event_to_feature,
+            view_cpu,
+            snapshot_time,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),
             reads,
             read_series: Default::default(),
@@ -370,6 +379,17 @@ impl NodeMetrics {
     /// Adds the series of new sources.
     pub fn follow(&self, plan: &Plan) {
         self.sources.follow(plan);
+    }
+
+    /// A sampler that adds to the CPU time of the views.
+    #[must_use]
+    pub fn view_sampler(&self) -> ViewSampler {
+        ViewSampler::new(Arc::clone(&self.view_cpu) as _)
+    }
+
+    /// Adds the series for the CPU time of new views.
+    pub(crate) fn show_view_cpu(&self, plan: &Plan) {
+        plan.views.iter().for_each(|view| self.view_cpu.show(&view.name));
     }
 
     /// Records the time that a batch spent in a stage.

@@ -131,6 +131,15 @@ pub const VIEW_ROWS: MetricDescriptor = counter(
     &["view", "outcome"],
     "Rows of a view by outcome: applied, duplicate or rejected",
 );
+pub const VIEW_CPU: MetricDescriptor = MetricDescriptor {
+    unit: SECONDS,
+    ..counter(
+        "featuregrid_view_cpu_seconds_total",
+        &["view", "work"],
+        "CPU time of a view by work: ingest (its filters, expressions and windows) or read. An estimate from one in 512 \
+         rows and entities",
+    )
+};
 /// Freshness.
 pub const EVENT_TO_FEATURE: MetricDescriptor = seconds(
     "featuregrid_event_to_feature_seconds",
@@ -405,6 +414,11 @@ pub const SNAPSHOTS: MetricDescriptor = counter(
     "Snapshots of ranges by kind: base, delta, quiet (range without new rows, only its offsets are stored) or \
      failed (is retried)",
 );
+pub const SNAPSHOT_TIME: MetricDescriptor = seconds(
+    "featuregrid_snapshot_seconds",
+    &[],
+    "Time for a base or a delta of one range, from the start of its scan until it is committed in the object store",
+);
 /// Size of snapshots.
 pub const SNAPSHOT_BYTES: MetricDescriptor =
     counter("featuregrid_snapshot_bytes_total", &[], "Bytes of bases and deltas");
@@ -656,6 +670,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &DEAD_LETTERS_WRITTEN,
     &DEAD_LETTER_ENTRIES,
     &VIEW_ROWS,
+    &VIEW_CPU,
     &EVENT_TO_FEATURE,
     &STAGE,
     &READ,
@@ -703,6 +718,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &PARTS_KEPT,
     &SNAPSHOT_AGE,
     &SNAPSHOTS,
+    &SNAPSHOT_TIME,
     &SNAPSHOT_BYTES,
     &SNAPSHOT_DEBT,
     &HISTORY_EVENTS,

@@ -9,8 +9,10 @@ impl PartitionState {
     /// nothing.
     pub(super) fn start_counting(&mut self, context: &IngestContext, partition: PartitionId) {
         let decoder = self.feed.decoder().filter(|_| context.dead_letters.is_some());
-        self.meter = decoder
-            .and_then(|decoder| context.metrics.partition(partition, decoder.next(), &decoder.position().counters));
+        self.meter = decoder.and_then(|decoder| {
+            *decoder.view_sampler() = context.metrics.view_sampler();
+            context.metrics.partition(partition, decoder.next(), &decoder.position().counters)
+        });
         self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
     }
 

@@ -86,6 +86,7 @@ impl SampledMetrics {
             state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
 
         self.set_views(state, &plan, &positions);
+        node.metrics.show_view_cpu(&plan);
         self.set_ingest(node, state, &plan);
         self.set_reads_and_memory(node, state);
         self.set_members(node, state);

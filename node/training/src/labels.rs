@@ -4,6 +4,7 @@
 //! Each label is a further pass over the events, as happened, with a read at the end of its window. Until the source is
 //! complete beyond that end, the label is null, because a 0 would pass for a known outcome.
 
+mod clock_changes;
 mod confirmed;
 mod doubts;
 mod known_times;

@@ -193,9 +193,14 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
         return None;
     }
 
-    let hours = SameHours::new(times, &gap).filter(|hours| !hours.is_pause_with_clock_change())?;
+    let hours = SameHours::of_gap(times, &gap)?;
     let of_neighbours = Some(hours.of_neighbours()).filter(|events| *events >= SHORT_GAP_EVENTS_MIN);
-    let usual_events = of_neighbours.or_else(|| hours.of_year(SHORT_GAP_EVENTS_MIN))?;
+    // The rough estimate rules out the usual nights, for which the exact one would take too long.
+    let of_year = || {
+        SameHours::new(times, &gap)?.of_year(SHORT_GAP_EVENTS_MIN)?;
+        hours.of_year(SHORT_GAP_EVENTS_MIN)
+    };
+    let usual_events = of_neighbours.or_else(of_year)?;
     let sign = LossSign::FewEvents { events: 0, usual_events };
     Some(DoubtfulPeriod { period: gap, scope: DoubtScope::Counted, sign })
 }
@@ -444,6 +449,32 @@ mod tests {
             office.add(day(number) + Span::seconds(opening * 3600 + minute * 60), 0);
         }
         assert_eq!(short_gaps(&office, office.times()).count(), 0);
+    }
+
+    /// The days on which short gaps begin in an office that opens an hour sooner or later from day 14 on, a Monday.
+    fn gaps_around_clock_change(days: i64, change: i64, lost_hours: Range<i64>) -> Vec<i64> {
+        let mut times = LabelTimeline::default();
+        for number in (0..days).filter(|number| number % 7 < 5) {
+            let opening = 24 * number + if number < 14 { 8 } else { 8 + change };
+            for hour in (opening..opening + 8).filter(|hour| !lost_hours.contains(hour)) {
+                (0..60).for_each(|minute| times.add(Timestamp(0) + Span::seconds(3600 * hour + 60 * minute), 0));
+            }
+        }
+        short_gaps(&times, times.times()).map(|doubt| doubt.period.start.0 / DAY.0).collect()
+    }
+
+    #[test]
+    fn hour_beside_the_weekend_of_a_clock_change_is_in_doubt_only_if_it_is_lost() {
+        for (days, change) in [(21, -1), (28, -1), (70, -1), (21, 1), (28, 1), (70, 1)] {
+            let last_of_friday = 24 * 11 + 15;
+            let first_of_monday = 24 * 14 + 8 + change;
+            assert_eq!(gaps_around_clock_change(days, change, 0..0), [0; 0], "{days} days, {change} hour");
+            for lost in [last_of_friday, first_of_monday] {
+                // The night on the other side of the shortened day may be in doubt too.
+                let gaps = gaps_around_clock_change(days, change, lost..lost + 1);
+                assert!(gaps.contains(&11) && gaps.len() <= 2, "{days} days, {change} hour, without {lost}: {gaps:?}");
+            }
+        }
     }
 
     #[test]

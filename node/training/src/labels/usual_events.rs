@@ -6,7 +6,8 @@ use std::ops::Range;
 use featuregrid_actors::training::LabelTimeline;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-const HOUR: Span = Span::seconds(3600);
+use super::clock_changes::{CLOCK_CHANGES, GapSurroundings};
+
 pub(super) const DAY: Span = Span::seconds(86_400);
 pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
 /// A period is compared with up to this many weeks or days on each side.
@@ -20,13 +21,13 @@ pub(super) const EXPECTED_EVENTS_MIN: u64 = 12;
 const MARGIN_DIVISOR: i64 = 20;
 /// With a wider margin, a weekend would hide the outage of the next morning.
 const MARGIN_MAX: Span = Span::seconds(1800);
-/// How far daylight saving time can move the nights of a source.
-const CLOCK_CHANGES: [Span; 3] = [Span(-HOUR.0), Span(0), HOUR];
 
 /// The hours of a period on other days.
 pub(super) struct SameHours<'a> {
     times: &'a LabelTimeline,
     hours: Range<Timestamp>,
+    /// Without them, estimates allow for any change of the clock. That is much faster, and less exact.
+    surroundings: Option<GapSurroundings<'a>>,
 }
 
 impl<'a> SameHours<'a> {
@@ -37,7 +38,12 @@ impl<'a> SameHours<'a> {
         }
         // The batches on both sides of a gap recur at about the same times, and must not count as events within it.
         let margin = Span((period.end - period.start).0 / MARGIN_DIVISOR).min(MARGIN_MAX);
-        Some(Self { times, hours: period.start + margin..period.end - margin })
+        Some(Self { times, hours: period.start + margin..period.end - margin, surroundings: None })
+    }
+
+    /// Like [`Self::new`], for a period without events. Its estimates follow the actual changes of the clock.
+    pub(super) fn of_gap(times: &'a LabelTimeline, gap: &Range<Timestamp>) -> Option<Self> {
+        Self::new(times, gap).map(|hours| Self { surroundings: Some(GapSurroundings::new(times, gap)), ..hours })
     }
 
     /// The usual events according to the neighbouring weeks, or the neighbouring days if the events end sooner.
@@ -60,20 +66,6 @@ impl<'a> SameHours<'a> {
 
         // Later weeks say little about the quiet start of a growing source, so the estimate follows the days around it.
         Some((typical as f64 * self.activity().min(1.0)) as u64).filter(|events| *events >= needed)
-    }
-
-    /// Whether the hours are a regular pause that a change of the clock has made an hour longer. Then only their last
-    /// hour had events a week earlier, and only their first hour has events a week later.
-    pub(super) fn is_pause_with_clock_change(&self) -> bool {
-        if self.hours.end <= self.hours.start + HOUR + HOUR {
-            return false;
-        }
-        let has_events = |period: Range<Timestamp>| self.times.events_within(&period) > 0;
-        let earlier = self.shifted(Span(-WEEK.0));
-        let later = self.shifted(WEEK);
-        let ended_sooner = has_events(earlier.clone()) && !has_events(earlier.start..earlier.end - HOUR);
-        let begins_later = has_events(later.clone()) && !has_events(later.start + HOUR..later.end);
-        ended_sooner && begins_later
     }
 
     /// The events of the days around the hours, relative to those of a typical week of the year.
@@ -102,8 +94,13 @@ impl<'a> SameHours<'a> {
     }
 
     fn events_after(&self, shift: Span) -> u64 {
-        let counts = CLOCK_CHANGES.map(|change| self.times.events_within(&self.shifted(Span(shift.0 + change.0))));
-        counts.into_iter().min().unwrap_or(0)
+        let Range { start, end } = self.shifted(shift);
+        let events = |[at_start, at_end]: [Span; 2]| self.times.events_within(&(start + at_start..end + at_end));
+        let fewest = match &self.surroundings {
+            Some(surroundings) => surroundings.possible_changes(shift).into_iter().map(events).min(),
+            None => CLOCK_CHANGES.into_iter().map(|change| events([change, change])).min(),
+        };
+        fewest.unwrap_or(0)
     }
 
     /// The events of the half week before the hours and of the half week after them.

@@ -9,6 +9,7 @@ mod confirmed;
 mod doubts;
 mod known_times;
 mod periods;
+mod short_days;
 mod usual_events;
 mod warnings;
 

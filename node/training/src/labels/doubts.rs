@@ -10,6 +10,7 @@ use featuregrid_protocol::time::holes::{HOLE_MIN, QUIET_MAX, longest_pause};
 use featuregrid_protocol::time::{Span, TimeRange, Timestamp};
 
 use super::periods::PeriodSet;
+use super::short_days::edges_of_short_days;
 use super::usual_events::{DAY, NEIGHBOURS, SameHours, WEEK, is_usually_quiet, median};
 
 /// The lengths of the periods that are compared. A sparse source has enough events only in long ones.
@@ -55,6 +56,7 @@ pub(super) enum DoubtScope {
 pub(super) enum LossSign {
     FewEvents { events: u64, usual_events: u64 },
     NoEvents,
+    ShortDay,
 }
 
 impl DoubtfulPeriod {
@@ -68,6 +70,7 @@ impl fmt::Display for DoubtfulPeriod {
         match self.sign {
             LossSign::FewEvents { events, usual_events } => write!(out, "{events} instead of about {usual_events}")?,
             LossSign::NoEvents => write!(out, "none")?,
+            LossSign::ShortDay => write!(out, "none next to an unusually short day")?,
         }
         match self.scope {
             DoubtScope::Counted => {}
@@ -175,7 +178,9 @@ pub(super) fn beside_silences(counted: &LabelTimeline, silences: &[Range<Timesta
 }
 
 fn short_gaps(times: &LabelTimeline, extent: TimeRange) -> impl Iterator<Item = DoubtfulPeriod> {
-    gaps_of(times, extent).filter_map(|gap| of_short_gap(times, gap))
+    let edges = edges_of_short_days(times, gaps_of(times, times.times()), SHORT_GAP_EVENTS_MIN).into_iter();
+    let of_days = edges.map(|period| DoubtfulPeriod { period, scope: DoubtScope::Counted, sign: LossSign::ShortDay });
+    gaps_of(times, extent).filter_map(|gap| of_short_gap(times, gap)).chain(of_days)
 }
 
 /// Doubts a gap of less than a week at a time that is usually busy.
@@ -451,28 +456,35 @@ mod tests {
         assert_eq!(short_gaps(&office, office.times()).count(), 0);
     }
 
-    /// The days on which short gaps begin in an office that opens an hour sooner or later from day 14 on, a Monday.
-    fn gaps_around_clock_change(days: i64, change: i64, lost_hours: Range<i64>) -> Vec<i64> {
+    /// The short gaps of a shop with 30 events an hour, whose clock changes before day 14, a Monday.
+    fn gaps_of_shop(days: i64, open_days: i64, change: i64, lost_hours: &[i64]) -> PeriodSet {
         let mut times = LabelTimeline::default();
-        for number in (0..days).filter(|number| number % 7 < 5) {
+        for number in (0..days).filter(|number| number % 7 < open_days) {
             let opening = 24 * number + if number < 14 { 8 } else { 8 + change };
             for hour in (opening..opening + 8).filter(|hour| !lost_hours.contains(hour)) {
-                (0..60).for_each(|minute| times.add(Timestamp(0) + Span::seconds(3600 * hour + 60 * minute), 0));
+                (0..30).for_each(|event| times.add(Timestamp(0) + Span::seconds(3600 * hour + 120 * event), 0));
             }
         }
-        short_gaps(&times, times.times()).map(|doubt| doubt.period.start.0 / DAY.0).collect()
+        short_gaps(&times, times.times()).map(|doubt| doubt.period).collect()
     }
 
     #[test]
-    fn hour_beside_the_weekend_of_a_clock_change_is_in_doubt_only_if_it_is_lost() {
-        for (days, change) in [(21, -1), (28, -1), (70, -1), (21, 1), (28, 1), (70, 1)] {
-            let last_of_friday = 24 * 11 + 15;
-            let first_of_monday = 24 * 14 + 8 + change;
-            assert_eq!(gaps_around_clock_change(days, change, 0..0), [0; 0], "{days} days, {change} hour");
-            for lost in [last_of_friday, first_of_monday] {
-                // The night on the other side of the shortened day may be in doubt too.
-                let gaps = gaps_around_clock_change(days, change, lost..lost + 1);
-                assert!(gaps.contains(&11) && gaps.len() <= 2, "{days} days, {change} hour, without {lost}: {gaps:?}");
+    fn first_or_last_hour_of_a_day_near_a_clock_change_is_in_doubt_only_if_it_is_lost() {
+        let hour = |number: i64| Timestamp(number * QUIET_MAX.0)..Timestamp((number + 1) * QUIET_MAX.0);
+        for (days, open_days) in [(28, 5), (28, 7), (70, 5), (70, 7)] {
+            for change in [-1, 0, 1] {
+                let case = format!("{days} days, {open_days} a week, {change} hour");
+                assert!(!gaps_of_shop(days, open_days, change, &[]).overlaps(&(day(0)..day(days))), "{case}");
+
+                let near_days = (10..17).filter(|number| number % 7 < open_days);
+                let openings = near_days.map(|number| 24 * number + if number < 14 { 8 } else { 8 + change });
+                let first_hours = Vec::from_iter(openings);
+                let last_hours = Vec::from_iter(first_hours.iter().map(|first| first + 7));
+                let single_hours = first_hours.chunks(1).chain(last_hours.chunks(1));
+                for lost in single_hours.chain([&first_hours[..], &last_hours[..]]) {
+                    let doubts = gaps_of_shop(days, open_days, change, lost);
+                    assert!(lost.iter().all(|number| doubts.overlaps(&hour(*number))), "{case}, without {lost:?}");
+                }
             }
         }
     }

@@ -121,7 +121,7 @@ pub(super) fn is_usually_quiet(times: &LabelTimeline, period: &Range<Timestamp>)
     usual_events < EXPECTED_EVENTS_MIN as f64 && usual_events * hours.activity() < EXPECTED_EVENTS_MIN as f64
 }
 
-pub(super) fn median(counts: impl Iterator<Item = u64>) -> Option<u64> {
+pub(super) fn median<T: Copy + Ord>(counts: impl Iterator<Item = T>) -> Option<T> {
     let mut counts = Vec::from_iter(counts);
     counts.sort_unstable();
     counts.get(counts.len() / 2).copied()

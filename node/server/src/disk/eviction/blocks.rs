@@ -117,7 +117,7 @@ impl RecordBlocks {
         }
 
         let mut smaller = self.take(first, block)?;
-        let freed = self.free.release(FileExtent::around(block.offset, block.length as usize));
+        let freed = self.free.release(FileExtent::holding(block.offset, block.length as usize));
         if freed.bytes >= RETURNED_BYTES_MIN {
             return_space(&self.file, freed);
         }

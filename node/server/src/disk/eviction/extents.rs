@@ -17,7 +17,7 @@ pub(super) struct FileExtent {
 
 impl FileExtent {
     /// The extent that holds data of this length at this offset.
-    pub(super) fn around(offset: u64, length: usize) -> Self {
+    pub(super) fn holding(offset: u64, length: usize) -> Self {
         Self { bytes: (length as u64).next_power_of_two().max(BYTES_MIN), offset }
     }
 
@@ -40,7 +40,7 @@ impl Default for FreeExtents {
 impl FreeExtents {
     /// Takes space for `length` bytes from the smallest free extent that has enough.
     pub(super) fn allocate(&mut self, length: usize) -> Option<FileExtent> {
-        let smallest = FileExtent::around(0, length);
+        let smallest = FileExtent::holding(0, length);
         let mut extent = *self.0.range(smallest..).next()?;
         self.0.remove(&extent);
         while extent.bytes > smallest.bytes {
@@ -75,7 +75,7 @@ mod tests {
             let mut used: Vec<FileExtent> = Vec::new();
             for (length, released) in steps {
                 let new = free.allocate(length).unwrap();
-                prop_assert_eq!(new, FileExtent::around(new.offset, length));
+                prop_assert_eq!(new, FileExtent::holding(new.offset, length));
                 prop_assert!(new.bytes >= length as u64 && new.offset.is_multiple_of(new.bytes));
                 prop_assert!(used.iter().all(|it| it.offset + it.bytes <= new.offset || new.offset + new.bytes <= it.offset));
                 used.push(new);

@@ -245,12 +245,12 @@ async fn running_node_exports_every_metric() {
             }
         }
         // All metrics are nonzero except these: nothing halts, pauses, backfills or waits for the store in this test,
-        // JSON has no schema, and a folder is not billed.
+        // JSON has no schema, a folder is not billed, and the rows are too few for a sample of their CPU time.
         let quiet =
             ["featuregrid_partitions_halted", "featuregrid_consumption_paused", "featuregrid_snapshot_debt_bytes"];
         let quiet = quiet.contains(&name.name)
             || ["featuregrid_consumer_lag_records", "featuregrid_control_index"].contains(&name.name)
-            || [names::ERASURE_PENDING.name, names::ERASED_RECORDS.name].contains(&name.name)
+            || [names::ERASURE_PENDING.name, names::ERASED_RECORDS.name, names::VIEW_CPU.name].contains(&name.name)
             || [names::FEATURE_MISSING.name, names::HEALTH_DROPPED.name, names::CLOCK_OFFSET.name].contains(&name.name)
             || [names::LEASE_ASKED.name, names::LOG_UNVERIFIED.name, names::MERGED_TILES.name, names::RELOADED.name]
                 .contains(&name.name)

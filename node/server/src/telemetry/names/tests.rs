@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 29] = [
+const LABELS: [&str; 30] = [
     "use",
     "limit",
     "sink",
@@ -34,6 +34,7 @@ const LABELS: [&str; 29] = [
     "issuer",
     "task",
     "mark",
+    "work",
 ];
 
 #[test]

@@ -24,12 +24,6 @@ pub fn of(process: u32) -> Duration {
     from_stat(&format!("/proc/{process}/stat"))
 }
 
-/// User and system time of the calling thread.
-#[must_use]
-pub fn used_by_this_thread() -> Duration {
-    from_stat("/proc/thread-self/stat")
-}
-
 /// The name and CPU time of each running thread of a process. A trailing number is removed from the name.
 pub(crate) fn by_thread(process: u32) -> impl Iterator<Item = (String, Duration)> {
     std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().filter_map(|task| {

@@ -94,9 +94,9 @@ pub async fn scale(settings: ScaleBenchSettings) -> anyhow::Result<ScaleBenchRep
 
     // The producer runs in this process, so its CPU time is subtracted.
     let meter = UsageMeter::start();
-    let producer = crate::cpu::used_by_this_thread();
+    let producer = clock::thread_cpu();
     write(&*series.log, began + PHASE, events, |_| zipf(entities, &mut random), &mut sums)?;
-    let producer = crate::cpu::used_by_this_thread() - producer;
+    let producer = clock::thread_cpu() - producer;
     node.make_durable(&catch_up(&node).await?).await;
     let cpu = meter.used(events).cpu_us_per_event - producer.as_secs_f64() * 1e6 / events as f64;
     let evicted = status(&node).await.evicted;

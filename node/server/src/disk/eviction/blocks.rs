@@ -232,7 +232,8 @@ mod tests {
                 blocks.write(&added, &removed).unwrap();
                 let (numbers, records): (Vec<u64>, Vec<Vec<u8>>) = model.clone().into_iter().unzip();
                 prop_assert_eq!(blocks.read(&numbers).unwrap(), records);
-                prop_assert!(removed.iter().all(|number| blocks.read(&[*number]).is_err()));
+                let is_missing = |number| blocks.read(&[number]).is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+                prop_assert!(removed.iter().copied().all(is_missing));
                 let stored: u32 = blocks.blocks.values().map(|block| block.records).sum();
                 prop_assert!(stored as usize <= 2 * model.len());
             }

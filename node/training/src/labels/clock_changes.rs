@@ -10,32 +10,44 @@ const HOUR: Span = Span::seconds(3600);
 pub(super) const CLOCK_CHANGES: [Span; 3] = [Span(-HOUR.0), Span(0), HOUR];
 /// A pattern has the events of this many consecutive hours.
 const PATTERN_HOURS: usize = 24;
-/// A change is possible if its distance is at most twice that of the best one, plus this allowance for chance.
+/// The ends of a gap get different changes only if a common one has more than twice their distance, plus this allowance
+/// for chance.
 const DISTANCE_BY_CHANCE: f64 = 10.0;
+/// Both ends of a shorter gap always get the same change. Otherwise a change just beside it would take an hour from it.
+const NIGHT_WITH_CHANGE_MIN: Span = Span::seconds(4 * 3600);
 
 /// The patterns of the day before a gap and of the day after it. The clock may have changed in between.
 pub(super) struct GapSurroundings<'a> {
     before: HourlyPattern<'a>,
     after: HourlyPattern<'a>,
+    length: Span,
 }
 
 impl<'a> GapSurroundings<'a> {
     pub(super) fn new(times: &'a LabelTimeline, gap: &Range<Timestamp>) -> Self {
         let before = HourlyPattern::new(times, gap.start - Span(PATTERN_HOURS as i64 * HOUR.0));
-        Self { before, after: HourlyPattern::new(times, gap.end) }
+        Self { before, after: HourlyPattern::new(times, gap.end), length: gap.end - gap.start }
     }
 
-    /// The changes of the clock that are possible between the gap and the time `shift` later. Each has one change for the
-    /// start of the gap and one for its end, which differ only if no single change fits both.
-    pub(super) fn possible_changes(&self, shift: Span) -> Vec<[Span; 2]> {
-        let at_start = self.before.possible_changes(shift);
-        let at_end = self.after.possible_changes(shift);
-        let mut pairs = Vec::from_iter(at_start.iter().flat_map(|start| at_end.iter().map(|end| [*start, *end])));
-        if pairs.iter().any(|[start, end]| start == end) {
-            pairs.retain(|[start, end]| start == end);
+    /// The most likely change of the clock between the gap and the time `shift` later, at its start and at its end.
+    pub(super) fn likely_changes(&self, shift: Span) -> [Span; 2] {
+        let at_start = self.before.distances(shift);
+        let at_end = self.after.distances(shift);
+        let common = closest(std::array::from_fn(|change| at_start[change] + at_end[change]));
+        if self.length < NIGHT_WITH_CHANGE_MIN {
+            return [CLOCK_CHANGES[common]; 2];
         }
-        pairs
+        [at_start, at_end].map(|distances| {
+            let own = closest(distances);
+            let is_common_likely = distances[common] <= 2.0 * distances[own] + DISTANCE_BY_CHANCE;
+            CLOCK_CHANGES[if is_common_likely { common } else { own }]
+        })
     }
+}
+
+/// The index of the smallest distance. Among equal ones, it is that of an unchanged clock.
+fn closest(distances: [f64; CLOCK_CHANGES.len()]) -> usize {
+    [0, 2].into_iter().fold(1, |best, change| if distances[change] < distances[best] { change } else { best })
 }
 
 struct HourlyPattern<'a> {
@@ -49,13 +61,10 @@ impl<'a> HourlyPattern<'a> {
         Self { times, start, events: hourly_events(times, start) }
     }
 
-    /// Never empty.
-    fn possible_changes(&self, shift: Span) -> Vec<Span> {
+    /// How much the pattern `shift` later differs, after each of the [`CLOCK_CHANGES`].
+    fn distances(&self, shift: Span) -> [f64; CLOCK_CHANGES.len()] {
         let other: [u64; PATTERN_HOURS + 2] = hourly_events(self.times, self.start + shift - HOUR);
-        let distances = Vec::from_iter(other.windows(PATTERN_HOURS).map(|hours| distance(&self.events, hours)));
-        let best = distances.iter().copied().fold(f64::INFINITY, f64::min);
-        let changes = CLOCK_CHANGES.into_iter().zip(distances);
-        changes.filter(|(_, distance)| *distance <= 2.0 * best + DISTANCE_BY_CHANCE).map(|(change, _)| change).collect()
+        std::array::from_fn(|change| distance(&self.events, &other[change..]))
     }
 }
 

@@ -1,6 +1,9 @@
 //! Finds periods in which the events of a label may be incomplete, although the evidence is too weak to withhold the
 //! label. For example, a few stray events hide an outage from the search for holes, but not from the search for dips.
 
+#[cfg(test)]
+mod random_losses;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -33,8 +36,11 @@ const LOW_PERIODS_MAX: usize = 4000;
 const EXCESS_MEAN_GAPS: f64 = 6.0;
 /// A gap is in doubt only if this many events lie within its own length of it.
 const NEAR_EVENTS_MIN: u64 = 8;
-/// The estimate of the events that are usual during a short gap is low. It reaches this if they are about 25.
-const SHORT_GAP_EVENTS_MIN: u64 = 18;
+/// The estimate of the events that are usual during a short gap is low, and varies by chance. It reaches this in half of
+/// the cases if they are about 18, and practically always if they are 35.
+const SHORT_GAP_EVENTS_MIN: u64 = 15;
+/// At the mean rate of a whole day, that is this many for a source that is busy for a third of the day.
+const EVENTS_AT_DAILY_RATE_MIN: f64 = 5.0;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DoubtfulPeriod {
@@ -194,7 +200,7 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
     let days = [gap.start - DAY..gap.start, gap.end..gap.end + DAY];
     let busier_day = days.iter().map(|day| times.events_within(day)).max()?;
     let at_that_rate = busier_day as f64 * length.0 as f64 / DAY.0 as f64;
-    if at_that_rate < USUAL_EVENTS_FOR_EMPTY_MIN as f64 {
+    if at_that_rate < EVENTS_AT_DAILY_RATE_MIN {
         return None;
     }
 
@@ -202,7 +208,7 @@ fn of_short_gap(times: &LabelTimeline, gap: Range<Timestamp>) -> Option<Doubtful
     let of_neighbours = Some(hours.of_neighbours()).filter(|events| *events >= SHORT_GAP_EVENTS_MIN);
     // The rough estimate rules out the usual nights, for which the exact one would take too long.
     let of_year = || {
-        SameHours::new(times, &gap)?.of_year(SHORT_GAP_EVENTS_MIN)?;
+        SameHours::new(times, &gap)?.of_year(SHORT_GAP_EVENTS_MIN / 3)?;
         hours.of_year(SHORT_GAP_EVENTS_MIN)
     };
     let usual_events = of_neighbours.or_else(of_year)?;

@@ -6,12 +6,12 @@ use std::ops::{Range, RangeInclusive};
 use featuregrid_actors::training::LabelTimeline;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::usual_events::{NEIGHBOURS, WEEK, median};
+use super::usual_events::{NEIGHBOURS, WEEK, WEEKS_OF_HALF_A_YEAR, median};
 
 /// A gap of this length ends a day.
 const NIGHT_MIN: Span = Span::seconds(2 * 3600);
 /// Opening hours may vary by less than this. A longer loss is found as a gap, whatever the clock has done.
-const SHORTFALLS: RangeInclusive<Span> = Span::seconds(45 * 60)..=Span::seconds(150 * 60);
+const SHORTFALLS: RangeInclusive<Span> = Span::seconds(45 * 60)..=Span::seconds(170 * 60);
 /// The number of ways in which a shortfall is divided between the two ends of a day, less one.
 const DIVISIONS: i64 = 4;
 
@@ -32,28 +32,32 @@ pub(super) fn edges_of_short_days(
     let days = Vec::from_iter(nights.array_windows().map(|[before, after]| before.end..after.start));
     let mut edges = Vec::new();
     for day in &days {
-        let of_sides = [-1, 1].into_iter().filter_map(|direction| usual_shortfall(times, &days, day, direction));
-        if let Some(DayShortfall { length, .. }) = of_sides.min().filter(|it| it.events >= events_min) {
+        let usual = usual_shortfall(times, &days, day);
+        if let Some(DayShortfall { length, .. }) = usual.filter(|it| it.events >= events_min) {
             edges.extend([day.start - length..day.start, day.end..day.end + length]);
         }
     }
     edges
 }
 
-/// The median among the same days of the next weeks in `direction`. `None` if there are no such weeks.
-fn usual_shortfall(
-    times: &LabelTimeline,
-    days: &[Range<Timestamp>],
-    day: &Range<Timestamp>,
-    direction: i64,
-) -> Option<DayShortfall> {
+/// Like a gap, a day is compared with its neighbours on both sides, and with the surrounding year in case they are short
+/// too.
+fn usual_shortfall(times: &LabelTimeline, days: &[Range<Timestamp>], day: &Range<Timestamp>) -> Option<DayShortfall> {
     let length = day.end - day.start;
-    let middles = (1..=NEIGHBOURS).map(|weeks| day.start + Span(length.0 / 2 + direction * weeks * WEEK.0));
     let known = days.first()?.start..days.last()?.end;
-    median(middles.filter(|middle| known.contains(middle)).map(|middle| {
+    let in_week = |weeks: i64| {
+        let middle = day.start + Span(length.0 / 2 + weeks * WEEK.0);
         let other = days.get(days.partition_point(|other| other.end < middle)).filter(|other| other.start <= middle);
-        other.map_or_else(DayShortfall::default, |other| shortfall(times, other, length))
-    }))
+        known.contains(&middle).then(|| other.map(|other| shortfall(times, other, length)).unwrap_or_default())
+    };
+
+    let of_side = |direction: i64| median((1..=NEIGHBOURS).filter_map(|weeks| in_week(direction * weeks)));
+    let of_neighbours = [-1, 1].into_iter().filter_map(of_side).min();
+    let of_year = Vec::from_iter((1..=WEEKS_OF_HALF_A_YEAR).flat_map(|weeks| [-weeks, weeks]).filter_map(in_week));
+    if of_year.len() < NEIGHBOURS as usize {
+        return of_neighbours;
+    }
+    of_neighbours.max(median(of_year.into_iter()))
 }
 
 /// The fewest events that the `usual` day loses if it is cut to this length.

@@ -14,7 +14,7 @@ pub(super) const WEEK: Span = Span::seconds(7 * 86_400);
 pub(super) const NEIGHBOURS: i64 = 3;
 /// An outage that recurs, such as that of a weekly job, also affects the neighbours. So a period is compared with this
 /// many weeks on each side too.
-const WEEKS_OF_HALF_A_YEAR: i64 = 26;
+pub(super) const WEEKS_OF_HALF_A_YEAR: i64 = 26;
 /// Chance explains a gap in which fewer events were to be expected.
 pub(super) const EXPECTED_EVENTS_MIN: u64 = 12;
 /// One in this many parts at each end of a period is left out when it is compared with other days.
@@ -96,11 +96,10 @@ impl<'a> SameHours<'a> {
     fn events_after(&self, shift: Span) -> u64 {
         let Range { start, end } = self.shifted(shift);
         let events = |[at_start, at_end]: [Span; 2]| self.times.events_within(&(start + at_start..end + at_end));
-        let fewest = match &self.surroundings {
-            Some(surroundings) => surroundings.possible_changes(shift).into_iter().map(events).min(),
-            None => CLOCK_CHANGES.into_iter().map(|change| events([change, change])).min(),
-        };
-        fewest.unwrap_or(0)
+        match &self.surroundings {
+            Some(surroundings) => events(surroundings.likely_changes(shift)),
+            None => CLOCK_CHANGES.into_iter().map(|change| events([change, change])).min().unwrap_or(0),
+        }
     }
 
     /// The events of the half week before the hours and of the half week after them.

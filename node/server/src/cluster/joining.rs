@@ -78,20 +78,28 @@ pub async fn prepare(
     store: &Arc<dyn ObjectStore>,
 ) -> Result<TaskHandle, StoreTimeoutError> {
     refuse_second_cluster(members, &**store).await?;
-    let watched = Arc::clone(store);
-    let task = tasks::spawn(TaskKind::ClusterJoin, Arc::clone(members), move |members| {
-        report_unreachable(members, Arc::clone(&watched))
-    });
-
-    loop {
+    let watched = (Arc::clone(members), Arc::clone(store));
+    let mut report_while_waiting = None;
+    let leases = loop {
         let leases = StoredLeases::load(&**store).await;
         if !is_name_in_use(members, &**store, &leases).await {
-            // The leases also tell which other nodes to wait for during the join.
-            members.prepare_join(Arc::clone(store), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
-            return Ok(task);
+            break leases;
         }
+        report_while_waiting.get_or_insert_with(|| {
+            tasks::spawn(TaskKind::ClusterJoin, watched.clone(), |(members, store)| report_unreachable(members, store))
+        });
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    };
+
+    // The leases also tell which other nodes to wait for during the join.
+    members.prepare_join(Arc::clone(store), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
+    Ok(tasks::spawn(TaskKind::ClusterJoin, watched, |(members, store)| async move {
+        // Until its gossip has started, the node can reach nobody, and would take its own lease for another node's.
+        while members.incarnation().is_none() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        report_unreachable(members, store).await;
+    }))
 }
 
 /// Whether another installation seems to use the store, and has a running node with this node's name. Starting would

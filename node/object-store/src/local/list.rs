@@ -1,5 +1,6 @@
 //! Lists the objects and the subfolders of a local store.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirEntry, File};
 use std::io;
 use std::sync::Arc;
@@ -115,8 +116,26 @@ impl FolderScan {
     }
 
     /// Adds the objects below `prefix` to `listed`, recursively, and cleans up temporary files on the way.
+    ///
+    /// A merged history file is created before its originals are deleted, and a listing must have either. A folder is
+    /// not read in order, so it is read a second time for the files that have appeared meanwhile.
     fn add_objects(&self, prefix: &str, now: SystemTime, listed: &mut Vec<ListedObject>) -> io::Result<()> {
-        for (path, entry) in self.entries(prefix)? {
+        let entries = self.entries(prefix)?;
+        let seen = BTreeSet::from_iter(entries.iter().map(|(path, _)| path.clone()));
+        self.add_entries(entries, now, listed)?;
+
+        let mut new_entries = self.entries(prefix)?;
+        new_entries.retain(|(path, _)| !seen.contains(path));
+        self.add_entries(new_entries, now, listed)
+    }
+
+    fn add_entries(
+        &self,
+        entries: Vec<(String, DirEntry)>,
+        now: SystemTime,
+        listed: &mut Vec<ListedObject>,
+    ) -> io::Result<()> {
+        for (path, entry) in entries {
             self.has_advanced.store(true, Ordering::Relaxed);
             // Earlier releases put the name of the object before this ending. Keys below `topic/` contain a topic name,
             // which may happen to end like that too.
@@ -146,5 +165,39 @@ impl FolderScan {
             // A reader may lack the permission.
             drop(self.store.locked(|| fs::remove_file(file.path())));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_that_replaces_another_during_a_listing_is_listed() {
+        let root = tempfile::tempdir().unwrap();
+        let store = LocalStore::open(root.path()).unwrap();
+        let folder = root.path().join("history/source=payments/day=2026-01-01");
+        let original = folder.join(format!("00000-{:020}.parquet", 0));
+        let merged = format!("00000-{:020}_from_{:020}.parquet", 5, 0);
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(&original, "").unwrap();
+        // At this file, the listing waits for the write lock.
+        fs::write(folder.join(TEMPORARY), "").unwrap();
+
+        let prefix = ObjectPrefix::Path("history/source=payments/day=2026-01-01/".to_owned());
+        let scan = FolderScan { store: Arc::clone(&store.0), prefix, has_advanced: AtomicBool::new(false) };
+        let mut listed = Vec::new();
+        std::thread::scope(|scope| {
+            let replace = || {
+                scope.spawn(|| scan.add_objects(&scan.prefix.path(), SystemTime::now(), &mut listed).unwrap());
+                while !scan.has_advanced.load(Ordering::Relaxed) {
+                    std::thread::yield_now();
+                }
+                fs::rename(folder.join(TEMPORARY), folder.join(&merged))?;
+                fs::remove_file(&original)
+            };
+            store.0.locked(replace).unwrap();
+        });
+        assert!(listed.iter().any(|object| object.key.path().ends_with(&merged)), "{listed:?}");
     }
 }

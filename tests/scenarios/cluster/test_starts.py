@@ -79,6 +79,16 @@ def test_second_installation_on_one_store_names_the_nodes_of_the_first(servers, 
     assert [spend(node, "u1") for node in cluster] == [[108]] * 2
 
 
+def test_new_node_joins_at_the_address_of_one_that_has_restarted(servers, kafka):
+    cluster = cluster_of(servers, kafka)
+    cluster.restart(cluster[1])
+    assert cluster[1].stop() == 0
+    new = cluster.add(cluster.seeds[1])
+    # Gossip forgets the old node only after five minutes.
+    cluster[0].command("members", "--wait-for", 3, "--wait", "3m")
+    assert spend(new.ready(), "u1") == [108]
+
+
 def test_nodes_that_start_together_restore_only_their_ranges(servers, kafka):
     cluster = cluster_of(servers, kafka)
     for node in cluster:

@@ -464,7 +464,8 @@ impl ClusterView for ClusterMembers {
         let Some(socket) = self.socket.lock().take() else {
             return Err(std::io::Error::other("this port is already part of a cluster"));
         };
-        let member_id = MemberId { incarnation: me, address: self.address, rejoins: 0 };
+        let joined = u32::try_from(clock::wall().0 / 1_000_000).unwrap_or(0);
+        let member_id = MemberId { incarnation: me, address: self.address, joined };
         self.membership.join(member_id.clone(), cluster);
         self.membership.record_heartbeat(self.heartbeat(me));
 

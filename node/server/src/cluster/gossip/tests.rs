@@ -15,7 +15,7 @@ fn start_member(node: u32, cluster: u64, seed: &str) -> (GossipService, SeenMemb
     let listener = Arc::clone(&seen);
     let settings = GossipSettings {
         socket,
-        me: MemberId { incarnation: Incarnation { node: NodeId(node), boot: 1 }, address, rejoins: 0 },
+        me: MemberId { incarnation: Incarnation { node: NodeId(node), boot: 1 }, address, joined: 0 },
         cluster: Nonce(cluster),
         keyring: Arc::new(ClusterKeyring::load(&format!("{}=", "A".repeat(43))).unwrap()),
         seeds: vec![seed.to_owned()],

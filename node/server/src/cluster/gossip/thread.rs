@@ -149,7 +149,7 @@ impl GossipLoop {
         let seeds = self.seeds.lock().clone();
         for address in seeds {
             // Only the address of a seed is known, so the rest of its identity is a placeholder.
-            let seed = MemberId { incarnation: Incarnation::default(), address, rejoins: 0 };
+            let seed = MemberId { incarnation: Incarnation::default(), address, joined: 0 };
             let result = self.foca.announce(seed, &mut self.runtime);
             self.flush_effects(result);
         }

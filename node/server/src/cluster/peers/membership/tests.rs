@@ -34,7 +34,7 @@ fn failed_node_does_not_hold_back_durable_offsets() {
     membership.record_heartbeat(heartbeat(2, &[2, 3], 1, 50));
     assert_eq!(durable(), Some(50));
     // The second is lost, and the first has taken one of its ranges so far.
-    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), rejoins: 0 };
+    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), joined: 0 };
     membership.set_members(vec![(member_id(1), MemberLiveness::Alive), (member_id(2), MemberLiveness::Down)]);
     membership.record_heartbeat(heartbeat(1, &[0, 1, 2], 2, 80));
     assert_eq!(durable(), Some(50), "the other range has not advanced");
@@ -48,7 +48,7 @@ fn failed_node_does_not_hold_back_durable_offsets() {
 fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
     let membership = Membership::default();
     let range = RangeId::split_evenly(4)[0];
-    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), rejoins: 0 };
+    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), joined: 0 };
     membership.set_members(vec![(member_id(1), MemberLiveness::Alive), (member_id(2), MemberLiveness::Alive)]);
     let holds =
         |node, owned: &[usize]| Heartbeat { held: [range].into_iter().collect(), ..heartbeat(node, owned, 1, 0) };
@@ -85,7 +85,7 @@ fn claims_from_another_copy_of_the_store_are_forgotten() {
 fn claims_of_a_peer_that_fails_before_its_store_is_compared_are_forgotten() {
     let membership = Membership::default();
     let owners = || Vec::from_iter(RangeId::split_evenly(4).into_iter().map(|range| membership.claims().owner(range)));
-    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), rejoins: 0 };
+    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), joined: 0 };
     let compare_with = |liveness| {
         membership.set_members(vec![(member_id(1), MemberLiveness::Down), (member_id(2), liveness)]);
         membership.set_stores(PeerStores { same: [incarnation(1)].into(), foreign: [].into() });

@@ -40,9 +40,10 @@ pub(crate) struct ViewSample<'a> {
 }
 
 impl ViewSampler {
+    /// Samplers with the same `seed` would time the same views, and could all miss another.
     #[must_use]
-    pub fn new(meter: Arc<dyn ViewCpuMeter>) -> Self {
-        let mut sampler = Self { meter: Some(meter), ..Self::default() };
+    pub fn new(meter: Arc<dyn ViewCpuMeter>, seed: u32) -> Self {
+        let mut sampler = Self { meter: Some(meter), steps_left: 0, gap_state: seed };
         sampler.choose_gap();
         sampler
     }
@@ -125,7 +126,7 @@ feature_views:
     fn estimates_are_close_for_views_that_take_turns() {
         let plan = definition::compile(DEFINITIONS, "test.yaml", None, ControlIndex(0)).unwrap();
         let meter = Arc::new(SlowClockMeter::default());
-        let mut sampler = ViewSampler::new(Arc::clone(&meter) as _);
+        let mut sampler = ViewSampler::new(Arc::clone(&meter) as _, 0);
         let step_nanos = [100, 900];
         for view in (0..2_000_000).map(|step| step % 2) {
             let sample = sampler.begin();

@@ -12,9 +12,9 @@ use std::sync::{Arc, OnceLock};
 use featuregrid_actors::feed::FeedStatistics;
 use featuregrid_actors::view_cpu::ViewSampler;
 use featuregrid_admission::ReadRefusal;
-use featuregrid_base::clock;
 use featuregrid_base::obstacles::{self, ObstacleCause};
 use featuregrid_base::tasks::{self, TaskKind};
+use featuregrid_base::{clock, entropy};
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
@@ -384,7 +384,7 @@ impl NodeMetrics {
     /// A sampler that adds to the CPU time of the views.
     #[must_use]
     pub fn view_sampler(&self) -> ViewSampler {
-        ViewSampler::new(Arc::clone(&self.view_cpu) as _)
+        ViewSampler::new(Arc::clone(&self.view_cpu) as _, entropy::number() as u32)
     }
 
     /// Adds the series for the CPU time of new views.

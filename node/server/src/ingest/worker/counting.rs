@@ -8,11 +8,13 @@ impl PartitionState {
     /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count
     /// nothing.
     pub(super) fn start_counting(&mut self, context: &IngestContext, partition: PartitionId) {
-        let decoder = self.feed.decoder().filter(|_| context.dead_letters.is_some());
-        self.meter = decoder.and_then(|decoder| {
+        if let Some(decoder) = self.feed.decoder() {
+            // Replayed records take CPU time too.
             *decoder.view_sampler() = context.metrics.view_sampler();
-            context.metrics.partition(partition, decoder.next(), &decoder.position().counters)
-        });
+        }
+        let decoder = self.feed.decoder().filter(|_| context.dead_letters.is_some());
+        self.meter = decoder
+            .and_then(|decoder| context.metrics.partition(partition, decoder.next(), &decoder.position().counters));
         self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
     }
 

@@ -186,22 +186,23 @@ mod tests {
 
         let prefix = ObjectPrefix::Path("history/source=payments/day=2026-01-01/".to_owned());
         let scan = FolderScan { store: Arc::clone(&store.0), prefix, has_advanced: AtomicBool::new(false) };
-        let scan = Arc::new(scan);
-        let replace = || {
-            let running = Arc::clone(&scan);
-            let listing = std::thread::spawn(move || {
-                let mut listed = Vec::new();
-                running.add_objects(&running.prefix.path(), SystemTime::now(), &mut listed).unwrap();
-                listed
-            });
-            while !scan.has_advanced.load(Ordering::Relaxed) {
-                std::thread::yield_now();
-            }
-            fs::rename(folder.join(TEMPORARY), folder.join(&merged))?;
-            fs::remove_file(&original)?;
-            Ok(listing)
+        let list = || {
+            let mut listed = Vec::new();
+            scan.add_objects(&scan.prefix.path(), SystemTime::now(), &mut listed).unwrap();
+            listed
         };
-        let listed = store.0.locked(replace).unwrap().join().unwrap();
+        let listed = std::thread::scope(|scope| {
+            let replace = || {
+                let listing = scope.spawn(list);
+                while !scan.has_advanced.load(Ordering::Relaxed) {
+                    std::thread::yield_now();
+                }
+                fs::rename(folder.join(TEMPORARY), folder.join(&merged))?;
+                fs::remove_file(&original)?;
+                Ok(listing)
+            };
+            store.0.locked(replace).unwrap().join().unwrap()
+        });
         assert!(listed.iter().any(|object| object.key.path().ends_with(&merged)), "{listed:?}");
     }
 }

@@ -53,7 +53,9 @@ def test_training_set_as_known_stops_after_its_last_token(servers, kafka):
 def test_2400_files_are_read_in_batches_and_a_killed_erasure_resumes(servers, kafka, report):
     history = DailyHistory(servers, kafka, partitions=24)
     node, s3 = history.node, history.s3
-    history.add_days(range(99, -1, -1))
+    # In parts, so that a slow machine writes each within the deadline.
+    for oldest in range(99, 0, -10):
+        history.add_days(range(oldest, oldest - 10, -1))
     assert len(history.files()) == 2400
     s3.set_latency()
 
@@ -101,17 +103,23 @@ def test_repeated_copy_reads_only_new_and_rewritten_files(servers, kafka):
         assert [s3.read(key) for key in history.files("copy")] == [s3.read(key) for key in history.files()]
         return {request.key.replace("copy/", "cluster/") for request in history.reads(since)}
 
+    def newest_files():
+        """A refresh compares the newest file of each partition, to notice a copy with another past."""
+        return set(history.files()[-history.topic.partitions :])
+
     history.add_days(range(10, 0, -1))
     first = read_by_copy()
-    assert first == set(history.files()) and read_by_copy() == set()
+    compared = newest_files()
+    assert first == set(history.files()) and read_by_copy() == compared
     history.add_days([0])
-    assert read_by_copy() == set(history.files()) - first
+    assert read_by_copy() == (set(history.files()) - first) | compared
 
     s3.backdate("cluster/history/", 3600)
     before = {key: s3.read(key) for key in history.files()}
     history.node.command("erase", "user_id=u2", "--yes")
     history.node.command("erase", "status", *WAIT)
-    assert read_by_copy() == {key for key, content in before.items() if s3.read(key) != content} != set()
+    rewritten = {key for key, content in before.items() if s3.read(key) != content}
+    assert rewritten and read_by_copy() == rewritten | newest_files()
     assert history.train({"user_id": "all"}, store=f"{s3.url}/copy") == [44]
 
 

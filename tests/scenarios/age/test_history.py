@@ -53,9 +53,7 @@ def test_training_set_as_known_stops_after_its_last_token(servers, kafka):
 def test_2400_files_are_read_in_batches_and_a_killed_erasure_resumes(servers, kafka, report):
     history = DailyHistory(servers, kafka, partitions=24)
     node, s3 = history.node, history.s3
-    # In parts, so that a slow machine writes each within the deadline.
-    for oldest in range(99, 0, -10):
-        history.add_days(range(oldest, oldest - 10, -1))
+    history.add_days(range(99, -1, -1))
     assert len(history.files()) == 2400
     s3.set_latency()
 

@@ -6,10 +6,12 @@ from typing import Any
 
 from kafka_topics import DEFINITIONS, Topic, millis
 from past_payments import iso, write_history
+from python_package import import_package
 from servers import Node, Servers, Service, featuregrid, json_lines, until
 from slow_s3 import LoggedRequest
 
 DAY_MS = 86_400_000
+WRITTEN_EVENTS = "featuregrid_history_events_total"
 
 
 class DailyHistory:
@@ -37,7 +39,18 @@ class DailyHistory:
                     value = json.dumps({"user_id": user, "amount": 1, "ts": time})
                     records.append({"value": value, "partition": partition, "timestamp": time})
         self.topic.produce(records)
-        write_history([self.node])
+        self._write_history()
+
+    def _write_history(self) -> None:
+        """Waits for as long as the node makes progress, because thousands of files take a slow machine minutes."""
+        while True:
+            before = self.node.metric(WRITTEN_EVENTS)
+            try:
+                write_history([self.node])
+                return
+            except import_package().errors.DeadlineExceeded:
+                if self.node.metric(WRITTEN_EVENTS) == before:
+                    raise
 
     def files(self, folder: str = "cluster") -> list[str]:
         return self.s3.keys(f"{folder}/history/")

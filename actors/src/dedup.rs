@@ -18,7 +18,7 @@
 mod list;
 pub(crate) mod recent;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
@@ -36,6 +36,8 @@ use self::list::EventIdList;
 pub struct KnownIds {
     lists: BTreeMap<(PartitionId, ViewId), EventIdList>,
     bytes: usize,
+    /// The partitions in which the offset limit has ended an id's retention early. This is only for a warning.
+    pub(crate) expired_early: BTreeSet<PartitionId>,
 }
 
 /// The lower bounds of the retained ids of a partition.
@@ -125,7 +127,11 @@ impl KnownIds {
         let all = (partition, ViewId(u64::MIN))..=(partition, ViewId(u64::MAX));
         for (key, list) in self.lists.range_mut(all) {
             let before = list.bytes();
-            let has_removed_ids = list.expire(horizon(key.1));
+            let horizon = horizon(key.1);
+            if list.expires_early(horizon) && !partition.is_import() {
+                self.expired_early.insert(partition);
+            }
+            let has_removed_ids = list.expire(horizon);
             if has_removed_ids {
                 self.bytes -= before - list.bytes();
             }

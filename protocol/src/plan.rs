@@ -22,6 +22,7 @@
 mod backfill;
 mod before_image;
 mod calendar;
+mod copy_risk;
 mod coverage;
 mod derived_feature;
 mod derived_source;
@@ -64,6 +65,7 @@ use std::sync::Arc;
 pub use crate::expression::{ListType, ResultType};
 pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
+pub use copy_risk::{CopyRisk, copy_warnings};
 pub(crate) use coverage::first_whole_time;
 pub use coverage::{CoverageStart, FeatureCoverage, LostRows};
 pub use derived_feature::{DerivedFeature, FormulaInput, RequestValue};

@@ -71,6 +71,11 @@ impl EventIdList {
         len < before
     }
 
+    /// Whether the oldest id has passed the offset limit, although its retention has not ended.
+    pub(super) fn expires_early(&self, horizon: DedupHorizon) -> bool {
+        self.known.front().is_some_and(|oldest| oldest.ts >= horizon.ts && oldest.place.offset() < horizon.offset)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &KnownId> {
         self.known.iter()
     }

@@ -119,6 +119,7 @@ fn memory_is_bounded_by_the_horizon() {
     assert!(admit(&mut ids, (0, 1_100_000, 30_000), 0, 7, 30_000, 1));
     ids.expire(PartitionId(0), |_| DedupHorizon::of(Timestamp(30_000), 1_100_001, LATENESS));
     assert!(ids.bytes() < 4_000, "{}", ids.bytes());
+    assert!(ids.expired_early.is_empty());
 }
 
 /// 100,000 ids with one event time, of which a thousand are within the offset limit at a time.
@@ -133,6 +134,7 @@ fn memory_is_bounded_by_offsets_if_event_time_is_frozen() {
         most = most.max(ids.bytes());
     }
     assert!(most <= 120_000, "{most}");
+    assert_eq!(ids.expired_early, BTreeSet::from([PartitionId(0)]));
 }
 
 fn spread(event: u64) -> u128 {

@@ -4,10 +4,10 @@
 //! A view's windows are grouped into *ladders*, and a *page* is the state of one entity in one ladder. *Canonical*
 //! bytes are the encoding that is the same on every node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{ControlIndex, ViewId};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
@@ -136,6 +136,8 @@ pub struct ShardStatus {
     pub unmatched_retractions: u64,
     /// One entry for each source that has copies of events in different partitions.
     pub copies: Vec<PartitionCopies>,
+    /// The partitions in which the offset limit has made event ids expire before the end of their retention.
+    pub ids_expired_early: BTreeSet<PartitionId>,
     /// How many read batches the shard has handled.
     pub reads: u64,
     /// The recent hot keys of each range that has any.

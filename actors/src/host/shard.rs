@@ -390,6 +390,7 @@ impl ShardState {
             reloaded: self.shard.reloaded(),
             unmatched_retractions: statistics.unmatched_retractions(),
             copies: statistics.copies(),
+            ids_expired_early: statistics.ids_expired_early(),
             scanned_evicted: self.shard.scanned_evicted(),
             bytes: statistics.bytes(),
             index_bytes: statistics.index_bytes(),

@@ -3,9 +3,9 @@
 //! The state of an entity is stored in *pages*, each in a *slot* of the slab allocator. A *tile* is the aggregate of
 //! one slice of time, and a *scan* is a snapshot in progress.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::ids::{SourceId, ViewId};
+use featuregrid_protocol::ids::{PartitionId, SourceId, ViewId};
 use featuregrid_protocol::range::RangeId;
 
 use super::range::RangeState;
@@ -111,6 +111,12 @@ impl ShardStatistics<'_> {
     #[must_use]
     pub fn copies(&self) -> Vec<PartitionCopies> {
         self.copies.values().copied().collect()
+    }
+
+    /// The partitions in which the offset limit has made event ids expire before the end of their retention.
+    #[must_use]
+    pub fn ids_expired_early(&self) -> BTreeSet<PartitionId> {
+        self.ranges.iter().flat_map(|state| &state.ids.expired_early).copied().collect()
     }
 
     /// The number of evicted keys, counted once per view.

@@ -66,7 +66,7 @@ impl HttpClient {
         let tls = ClientConfig::builder_with_provider(tls_provider());
         let tls = tls.with_safe_default_protocol_versions().map_err(|error| connection_error(&error))?;
         let tls = match ca_file {
-            Some(path) => tls.with_root_certificates(read_authorities(path)?),
+            Some(path) => tls.with_root_certificates(read_authorities(path)?.roots),
             // A system without authorities can still use `http`.
             None => {
                 tls.clone().with_native_roots().unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty()))
@@ -116,17 +116,24 @@ impl HttpClient {
 }
 
 /// Reads a PEM file that must contain at least one valid certificate.
-pub fn read_authorities(path: &Path) -> Result<RootCertStore, HttpError> {
+pub fn read_authorities(path: &Path) -> Result<TrustedAuthorities, HttpError> {
     authorities(path).map_err(|error| HttpError::Authorities { path: path.to_owned(), why: error.to_string() })
 }
 
-fn authorities(path: &Path) -> anyhow::Result<RootCertStore> {
+/// Valid certificates of authorities, as read from a file and as parsed.
+pub struct TrustedAuthorities {
+    pub pem: Vec<u8>,
+    roots: RootCertStore,
+}
+
+fn authorities(path: &Path) -> anyhow::Result<TrustedAuthorities> {
+    let pem = std::fs::read(path)?;
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&std::fs::read(path)?) {
+    for certificate in CertificateDer::pem_slice_iter(&pem) {
         roots.add(certificate?)?;
     }
     anyhow::ensure!(!roots.is_empty(), "no certificate");
-    Ok(roots)
+    Ok(TrustedAuthorities { pem, roots })
 }
 
 /// The innermost error names the cause; the outer ones only name hyper's layers.

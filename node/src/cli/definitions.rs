@@ -17,7 +17,7 @@ use featuregrid_protocol::definition::{self};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::plan::{Plan, ViewPlan, copy_warnings};
 use featuregrid_protocol::wire::v1::Description;
 use featuregrid_server::client;
 use serde_json::json;
@@ -68,7 +68,7 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
         }
         OutputFormat::Table => {
             show(&plan);
-            for warning in definition::warnings(&plan) {
+            for warning in warnings(&plan) {
                 remark!("{}: warning: {warning}", input.name());
             }
         }
@@ -120,6 +120,10 @@ fn key_names(view: &ViewPlan) -> Vec<&str> {
     view.keys.iter().map(|(name, _)| name.as_str()).collect()
 }
 
+fn warnings(plan: &Plan) -> Vec<String> {
+    [definition::warnings(plan), copy_warnings(plan)].concat()
+}
+
 fn as_json(plan: &Plan) -> serde_json::Value {
     let views = plan.views.iter().map(|view| {
         let largest = plan.largest_entity(view);
@@ -139,7 +143,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
         .map(|view| json!({"name": view.name, "keys": view.keys, "features": view.derived.len()}));
     let services = plan.services.iter().map(|service| json!({"name": service.name, "features": service.results.len()}));
     json!({
-        "valid": true, "warnings": definition::warnings(plan), "project": plan.project, "views": views.collect::<Vec<_>>(),
+        "valid": true, "warnings": warnings(plan), "project": plan.project, "views": views.collect::<Vec<_>>(),
         "joined_views": joined.collect::<Vec<_>>(),
         "services": services.collect::<Vec<_>>(), "description": Description::from(plan),
     })

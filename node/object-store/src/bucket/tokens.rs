@@ -2,6 +2,7 @@
 //!
 //! The library caches a token, and renews it inside the first request that comes within minutes of its expiry. The
 //! deadline of that request may be shorter than the renewal takes. So only a background task asks the library.
+//! Unlike the AWS SDK, the library does not reveal the expiry, so the task asks at a fixed interval.
 
 use std::fmt::{self, Debug};
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::failure::causes;
 
 /// How often the library is asked. It answers from its cache until a renewal is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The timeout of one renewal. With a workload identity, a renewal usually takes one to three seconds.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout of one renewal, in any cloud. With a workload identity, a renewal usually takes one to three seconds.
+pub(super) const RENEWAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 type SharedProvider<C> = Arc<dyn CredentialProvider<Credential = C>>;
 

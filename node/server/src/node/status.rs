@@ -1,6 +1,6 @@
 //! Collects a node's status: its state, its ingest progress, and whether its record accounting balances.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_actors::shard::PartitionCopies;
 use featuregrid_base::clock;
@@ -115,6 +115,8 @@ pub struct NodeStatus {
     pub unmatched_retractions: u64,
     /// The copies of events that were found in different partitions since the start.
     pub copies: BTreeMap<SourceId, PartitionCopies>,
+    /// The partitions in which the offset limit has made event ids expire before the end of their retention.
+    pub ids_expired_early: BTreeSet<PartitionId>,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
     pub memory: MemoryStatus,
@@ -238,6 +240,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         scanned_evicted: shards.iter().map(|shard| shard.scanned_evicted).sum(),
         unmatched_retractions: shards.iter().map(|shard| shard.unmatched_retractions).sum(),
         copies,
+        ids_expired_early: shards.iter().flat_map(|shard| &shard.ids_expired_early).copied().collect(),
         merged_tiles: shards.iter().map(|shard| shard.merged_tiles).sum(),
         evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,

@@ -5,7 +5,7 @@
 //!
 //! A *dead letter* is a record that ingest has refused. A *token* has the next offset of each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
+use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::plan::{ObjectKind, Plan, SourceKind, SourcePlan};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
@@ -66,9 +67,15 @@ impl AdminService {
         Self { node, access, scans: Semaphore::new(1) }
     }
 
-    fn warnings(&self, plan: &Plan, copies: &BTreeMap<SourceId, PartitionCopies>) -> Vec<String> {
+    fn warnings(
+        &self,
+        plan: &Plan,
+        copies: &BTreeMap<SourceId, PartitionCopies>,
+        ids_expired_early: &BTreeSet<PartitionId>,
+    ) -> Vec<String> {
         let mut warnings = self.node.warnings.clone();
         warnings.extend(copies.iter().filter_map(|(source, copies)| Some(copies.warning(plan.source(*source)?))));
+        warnings.extend(early_expiry_warnings(plan, ids_expired_early));
         warnings.extend(skipped_records(&self.node.plans, &self.node.progress));
         warnings.extend(shared_plain_keys(plan));
         warnings.extend(self.node.compaction.warning());
@@ -77,6 +84,18 @@ impl AdminService {
         }
         warnings
     }
+}
+
+/// One warning for each source whose event ids were forgotten early in some of these partitions.
+fn early_expiry_warnings(plan: &Plan, partitions: &BTreeSet<PartitionId>) -> impl Iterator<Item = String> {
+    let sources = partitions.iter().filter_map(|partition| plan.source(partition.source()));
+    let retentions: BTreeMap<_, _> = sources.map(|source| (source.root_name(), source.id_retention())).collect();
+    retentions.into_iter().map(|(name, retention)| {
+        format!(
+            "a partition of `{name}` had more than {ID_OFFSETS_MAX} records within {retention} of event time, so event \
+             ids expired early, and a delayed copy counts twice; add partitions to the topic"
+        )
+    })
 }
 
 /// Encodes the usage and cost of the object store.
@@ -229,7 +248,7 @@ impl Admin for AdminService {
                 .collect(),
             sources_needing_upgrade: sources_needing_upgrade(&plan),
             stopped_sources: stopped.map(|source| source.name.clone()).collect(),
-            warnings: self.warnings(&plan, &state.copies),
+            warnings: self.warnings(&plan, &state.copies, &state.ids_expired_early),
             lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self

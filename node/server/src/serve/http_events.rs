@@ -7,10 +7,12 @@
 //! request -> adapt -> access control -> accept: sender -> body -> envelope -> push_batch -> reply
 //! ```
 //!
-//! `sender` identifies the kind of request, `body` receives and decompresses it, and `envelope` finds its events.
-//! `reply` has the node's own replies, and `firehose` translates them, and the credential, for Amazon Data Firehose.
+//! `sender` identifies the kind of request, and `suitability` checks its source. `body` receives and decompresses the
+//! request, and `envelope` finds its events. `reply` has the node's own replies, and `firehose` translates them, and
+//! the credential, for Amazon Data Firehose.
 
 mod sender;
+mod suitability;
 mod body;
 mod envelope;
 mod reply;
@@ -28,7 +30,6 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use featuregrid_access::{CallerIdentity, ClientApi, HTTP_EVENTS_PREFIX};
-use featuregrid_protocol::plan::{RecordFormat, RecordPart, SourcePlan};
 use featuregrid_protocol::wire::v1;
 use parking_lot::Mutex;
 use tonic::Status;
@@ -37,8 +38,9 @@ use self::body::BodyEncoding;
 use self::envelope::EventEnvelope;
 use self::reply::EventsFailure;
 use self::sender::EventSender;
+use self::suitability::RequestRepetition;
 use super::PortSecurity;
-use super::push::{InvalidEvents, PushedBatch, find_source, has_stable_ids, memory, push_batch};
+use super::push::{InvalidEvents, PushedBatch, find_source, memory, push_batch, redact};
 use super::service::{caller, client};
 use crate::node::Node;
 use crate::telemetry::traces;
@@ -118,8 +120,9 @@ async fn answer(State(route): State<Arc<EventsRoute>>, request: Request) -> Resp
             return failure.into_response();
         }
     };
+    let is_idempotent = admitted.repetition == RequestRepetition::Safe;
     match route.accept(&head, admitted, body).await {
-        Ok(pushed) => reply::acknowledgement(&pushed),
+        Ok(pushed) => reply::acknowledgement(&pushed, is_idempotent),
         Err(failure) => failure.into_response(),
     }
 }
@@ -129,8 +132,7 @@ struct AdmittedRequest {
     sender: EventSender,
     envelope: EventEnvelope,
     encoding: BodyEncoding,
-    /// Whether a second delivery of the same events would be recognized.
-    is_idempotent: bool,
+    repetition: RequestRepetition,
 }
 
 impl EventsRoute {
@@ -151,10 +153,14 @@ impl EventsRoute {
         let encoding = BodyEncoding::of(&head.headers)?;
 
         let plan = self.node.router.plan();
-        let source = find_source(&self.node, &plan, CallerIdentity::of(&head.extensions), source_name(&head.uri))?;
-        let source = &plan.sources[source];
-        require_suitable(source, &sender)?;
-        Ok(AdmittedRequest { sender, envelope, encoding, is_idempotent: has_stable_ids(source) })
+        let caller = CallerIdentity::of(&head.extensions);
+        let source = find_source(&self.node, &plan, caller, source_name(&head.uri))?;
+        let mut suitability = suitability::check(&plan, source, &sender);
+        if let Ok(RequestRepetition::Unsafe(why)) | Err(why) = &mut suitability {
+            redact(&plan, caller, [why]);
+        }
+        let repetition = suitability.map_err(Status::invalid_argument)?;
+        Ok(AdmittedRequest { sender, envelope, encoding, repetition })
     }
 
     async fn accept(
@@ -163,7 +169,7 @@ impl EventsRoute {
         admitted: AdmittedRequest,
         body: BodyDataStream,
     ) -> Result<PushedBatch, EventsFailure> {
-        let AdmittedRequest { sender, envelope, encoding, is_idempotent } = admitted;
+        let AdmittedRequest { sender, envelope, encoding, repetition } = admitted;
         let bytes_max = sender.body_bytes_max();
         let received = body::receive(body, bytes_max).await?;
         let deadline = Instant::now() + sender.timeout();
@@ -180,7 +186,15 @@ impl EventsRoute {
         let request = v1::PushManyRequest { source: source.to_owned(), events };
         let caller = CallerIdentity::of(&head.extensions);
         let pushed = push_batch(&self.node, caller, request, InvalidEvents::Appended, deadline).await;
-        let pushed = pushed.map_err(|status| EventsFailure::of_push(&status, is_idempotent))?;
+        let pushed = pushed.map_err(|failed| {
+            let repetition = match (repetition, failed.without_id) {
+                (RequestRepetition::Safe, count @ 1..) => {
+                    RequestRepetition::Unsafe(format!("{count} of its events lack their `event_id`"))
+                }
+                (repetition, _) => repetition,
+            };
+            EventsFailure::of_push(&failed.status, &repetition)
+        })?;
         self.record_events(&sender, source, &pushed);
         Ok(pushed)
     }
@@ -213,30 +227,4 @@ impl EventsRoute {
 /// Names of sources have no characters that a URL must escape.
 fn source_name(uri: &Uri) -> &str {
     uri.path().strip_prefix(HTTP_EVENTS_PREFIX).unwrap_or_default()
-}
-
-/// Refuses a source that would misread the sender's events, or count them twice.
-fn require_suitable(source: &SourcePlan, sender: &EventSender) -> Result<(), Status> {
-    let name = &source.name;
-    let has_append_times = source.event_timestamp.from == RecordPart::Record;
-    let why = match sender.id_header() {
-        _ if source.has_table_log() => format!("`{name}` has rows instead of events; push them one by one over gRPC"),
-        None if source.format != RecordFormat::Json => {
-            format!("a batch has JSON events, but source `{name}` has another format; use `featuregrid push`")
-        }
-        Some(id_header) if !has_stable_ids(source) => format!(
-            "source `{name}` needs an `event_id` from the event, because a redelivery would count twice without one; \
-             if events have no id, write `event_id: {{ from: headers, path: {id_header} }}`"
-        ),
-        _ if has_stable_ids(source) && has_append_times && source.dedup_window.is_none() => format!(
-            "source `{name}` takes the event time from the record, so a redelivery is a new event once its id has expired; \
-             set a `dedup_window` that is longer than the sender's retries"
-        ),
-        // Such records would get no key, so two deliveries could be in different partitions.
-        _ if source.slots().any(|field| field.from == RecordPart::Key) => {
-            format!("source `{name}` reads the record key, which events over HTTP do not have; use `featuregrid push`")
-        }
-        _ => return Ok(()),
-    };
-    Err(Status::invalid_argument(why))
 }

@@ -43,7 +43,7 @@ use self::event::{DecodedEvent, DescribedRows};
 use self::lateness::PushLateness;
 pub(super) use self::many::{PushedBatch, push_batch, push_many};
 pub(super) use self::memory::limit_memory;
-pub(super) use self::retry::{PushRetry, has_stable_ids};
+pub(super) use self::retry::{DELAY_MAX, PushRetry};
 use self::stage::PushStage;
 use super::decisions;
 use super::request_values::CallRequestValues;
@@ -143,13 +143,7 @@ async fn push_in_stages(
     if let Some(retry) = retry {
         let of_source = positions_before.iter().filter(|(partition, _)| partition.source() == source);
         let newest = of_source.map(|(_, position)| position.max).max().unwrap_or(log_timestamp);
-        retry.check(
-            plan.index.0,
-            &plan.sources[source],
-            decoded.has_id.then_some(decoded.oldest),
-            newest,
-            log_timestamp,
-        )?;
+        retry.check(&plan, source, decoded.has_id.then_some(decoded.oldest), newest, log_timestamp)?;
     }
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
     require_running(node, at.partition)?;
@@ -187,20 +181,10 @@ async fn push_in_stages(
     };
 
     let mut warnings: Vec<String> = lateness.warning(source_plan).into_iter().chain(decoded.warnings).collect();
-    // This node may have been behind the log when it admitted the retry.
     if let Some(retry) = retry
         && let Some(position) = positions_after.get(&at.partition)
-        && !retry.is_id_known(source_plan, decoded.oldest, position.max)
     {
-        let doubt = "this push was a retry, and its `event_id` may have expired meanwhile; if the first attempt was \
-                     appended too, this copy is late or counts a second time";
-        warnings.push(doubt.to_owned());
-    }
-    // Views recognize a copy by its id and its join keys, which may come from a lookup.
-    if retry.is_some() && plan.derivations().declared_derived().any(|(_, derived)| derived.parent == source) {
-        let doubt = "this push was a retry; if the first attempt was appended too, and a looked-up value has changed \
-                     since, the views of derived sources count the event under both values";
-        warnings.push(doubt.to_owned());
+        warnings.extend(retry.warning(source_plan, decoded.oldest, position.max));
     }
     redact(&plan, caller, &mut warnings);
     Ok(v1::PushResponse {
@@ -230,7 +214,7 @@ fn omitted_views(plan: &Plan, requested: &RequestedResults, read: &JoinedRead<'_
 }
 
 /// Removes the names that the caller may not see. A message about an event may name any view of its source.
-fn redact<'m>(plan: &Plan, caller: &CallerIdentity, problems: impl IntoIterator<Item = &'m mut String>) {
+pub(super) fn redact<'m>(plan: &Plan, caller: &CallerIdentity, problems: impl IntoIterator<Item = &'m mut String>) {
     let hidden = LazyCell::new(|| CallerRights::new(caller, plan, &AccessRole::ALL).hidden_names());
     for problem in problems {
         *problem = hidden.redact(problem);

@@ -83,8 +83,9 @@ impl S3Api {
 /// The HTTP client for S3 and for the services that issue credentials.
 fn http_client(proxy: StoreProxy, ca_bundle: Option<&str>) -> Result<SharedHttpClient, SetupError> {
     let mut trusted = TrustStore::default();
-    match ca_bundle.map(read_bundle) {
-        Some(Ok(pem)) => trusted = trusted.with_pem_certificate(pem),
+    // The certificates are checked first, because the SDK panics on an invalid one.
+    match ca_bundle.map(|path| read_authorities(path.as_ref()).map_err(|error| error.to_string())) {
+        Some(Ok(authorities)) => trusted = trusted.with_pem_certificate(authorities.pem),
         // The variable may be meant for another program, and the authorities of the system may suffice.
         Some(Err(error)) => tracing::warn!(error, "AWS_CA_BUNDLE is ignored"),
         None => {}
@@ -103,12 +104,6 @@ fn http_client(proxy: StoreProxy, ca_bundle: Option<&str>) -> Result<SharedHttpC
         let provider = tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring);
         connector.tls_provider(provider).tls_context(context.clone()).build()
     }))
-}
-
-fn read_bundle(path: &str) -> Result<Vec<u8>, String> {
-    // Checked first, because the SDK panics on an invalid certificate.
-    read_authorities(path.as_ref()).map_err(|error| error.to_string())?;
-    std::fs::read(path).map_err(|error| format!("{path}: {error}"))
 }
 
 /// Loads the SDK configuration from the environment and `options`, with the SDK's retries disabled.

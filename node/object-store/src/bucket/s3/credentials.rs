@@ -13,14 +13,13 @@ use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use parking_lot::Mutex;
 
 use crate::bucket::failure::causes;
+use crate::bucket::tokens::RENEWAL_TIMEOUT;
 
 /// The renewal interval for credentials without an expiry, as in the SDK.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// The shortest renewal interval. The renewal task also checks the wall clock at this interval, because the monotonic
 /// clock does not advance while the machine is suspended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The timeout of one renewal. With a web identity, a renewal usually takes one to three seconds.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Provides the latest credentials without waiting.
 #[derive(Debug)]

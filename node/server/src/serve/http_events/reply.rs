@@ -10,11 +10,12 @@ use featuregrid_protocol::wire::v1::EventProblem;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
+use super::suitability::RequestRepetition;
 use crate::serve::append::RefusedRecord;
 use crate::serve::push::PushedBatch;
 use crate::serve::push_outcome::PushOutcome;
 
-pub(super) fn acknowledgement(pushed: &PushedBatch) -> Response {
+pub(super) fn acknowledgement(pushed: &PushedBatch, is_idempotent: bool) -> Response {
     let list = |problems: &[EventProblem]| -> Value {
         problems.iter().map(|problem| json!({ "index": problem.index, "message": problem.message })).collect()
     };
@@ -28,6 +29,7 @@ pub(super) fn acknowledgement(pushed: &PushedBatch) -> Response {
         "maybe_late": list(&reply.maybe_late),
         "warnings": list(&reply.warnings),
         "without_id": pushed.without_id,
+        "idempotent": is_idempotent && pushed.without_id == 0,
         "missing_fields": reply.missing_fields,
         "deprecations": reply.deprecations,
     });
@@ -53,7 +55,8 @@ impl EventsFailure {
     }
 
     /// Many senders repeat a request after any 5xx, so that status is used only if a repetition is safe.
-    pub(super) fn of_push(error: &Status, is_idempotent: bool) -> Self {
+    pub(super) fn of_push(error: &Status, repetition: &RequestRepetition) -> Self {
+        let is_idempotent = *repetition == RequestRepetition::Safe;
         let outcome = PushOutcome::of(error);
         let is_refused = error.source().is_some_and(|source| source.is::<RefusedRecord>());
         let is_repeatable = is_idempotent || outcome == PushOutcome::NotAppended;
@@ -63,7 +66,13 @@ impl EventsFailure {
             PushOutcome::Unknown if is_idempotent => StatusCode::SERVICE_UNAVAILABLE,
             PushOutcome::Unknown | PushOutcome::Appended => StatusCode::CONFLICT,
         };
-        Self { status, outcome, message: error.message().to_owned() }
+        let message = match repetition {
+            RequestRepetition::Unsafe(why) if outcome == PushOutcome::Unknown => {
+                format!("{}. Do not repeat the request: {why}", error.message())
+            }
+            _ => error.message().to_owned(),
+        };
+        Self { status, outcome, message }
     }
 
     pub(super) fn message(&self) -> &str {
@@ -116,7 +125,8 @@ mod tests {
     fn status_invites_a_retry_only_if_that_is_safe() {
         let statuses = |outcome: PushOutcome| {
             let error = outcome.explain(&Status::failed_precondition("why"));
-            [true, false].map(|is_idempotent| EventsFailure::of_push(&error, is_idempotent).status.as_u16())
+            let repetitions = [RequestRepetition::Safe, RequestRepetition::Unsafe("why".to_owned())];
+            repetitions.map(|repetition| EventsFailure::of_push(&error, &repetition).status.as_u16())
         };
         assert_eq!(statuses(PushOutcome::NotAppended), [503, 503]);
         assert_eq!(statuses(PushOutcome::Unknown), [503, 409]);

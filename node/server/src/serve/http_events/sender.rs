@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, Uri};
 use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
+use featuregrid_protocol::time::Span;
 
-use crate::serve::push::memory;
+use crate::serve::push::{DELAY_MAX, memory};
 
 const FIREHOSE_REQUEST_ID: &str = "x-amz-firehose-request-id";
 /// The largest body that Firehose sends, before compression.
@@ -69,6 +70,19 @@ impl EventSender {
     /// Whether the sender repeats requests on its own, whatever became of their events.
     pub(super) fn redelivers(&self) -> bool {
         *self != Self::Batch
+    }
+
+    /// The longest time that can pass between two deliveries of an event.
+    pub(super) fn redelivery_period(&self) -> Span {
+        const HOUR: i64 = 3600;
+        match self {
+            // For a program that retries at once.
+            Self::Batch => DELAY_MAX,
+            // The longest retention of a subscription.
+            Self::PubSub => Span::seconds(31 * 24 * HOUR),
+            // Firehose retries for at most two hours, plus the time in which it waits for replies.
+            Self::Firehose { .. } => Span::seconds(6 * HOUR),
+        }
     }
 
     pub(super) fn id_header(&self) -> Option<&'static str> {

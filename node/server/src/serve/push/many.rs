@@ -53,13 +53,26 @@ pub(in crate::serve) struct PushedBatch {
     pub(in crate::serve) is_visible: bool,
 }
 
+pub(in crate::serve) struct FailedBatch {
+    pub(in crate::serve) status: Status,
+    /// As in [`PushedBatch`]. Such events would count again if the batch were repeated.
+    pub(in crate::serve) without_id: u32,
+}
+
+/// What the caller must be told if the batch fails.
+struct BatchProgress {
+    stage: PushStage,
+    without_id: u32,
+}
+
 pub(in crate::serve) async fn push_many(
     node: &Node,
     caller: &CallerIdentity,
     request: v1::PushManyRequest,
     deadline: Instant,
 ) -> Result<v1::PushManyResponse, Status> {
-    let pushed = push_batch(node, caller, request, InvalidEvents::Refused, deadline).await?;
+    let pushed = push_batch(node, caller, request, InvalidEvents::Refused, deadline).await;
+    let pushed = pushed.map_err(|failed| failed.status)?;
     if !pushed.is_visible {
         return Err(PushOutcome::Appended.explain(&read_failure_status(ReadError::Behind)));
     }
@@ -72,11 +85,10 @@ pub(in crate::serve) async fn push_batch(
     request: v1::PushManyRequest,
     invalid_events: InvalidEvents,
     deadline: Instant,
-) -> Result<PushedBatch, Status> {
-    // The stage tells the client of a failed call whether its events were appended.
-    let mut stage = PushStage::Checking;
-    let pushed = push_in_stages(node, caller, request, invalid_events, deadline, &mut stage).await;
-    pushed.map_err(|status| stage.explain(status))
+) -> Result<PushedBatch, FailedBatch> {
+    let mut progress = BatchProgress { stage: PushStage::Checking, without_id: 0 };
+    let pushed = push_in_stages(node, caller, request, invalid_events, deadline, &mut progress).await;
+    pushed.map_err(|status| FailedBatch { without_id: progress.without_id, status: progress.stage.explain(status) })
 }
 
 async fn push_in_stages(
@@ -85,7 +97,7 @@ async fn push_in_stages(
     request: v1::PushManyRequest,
     invalid_events: InvalidEvents,
     deadline: Instant,
-    stage: &mut PushStage,
+    progress: &mut BatchProgress,
 ) -> Result<PushedBatch, Status> {
     // Refuse the call if this node's clock is known to be wrong.
     node.clock.require_right()?;
@@ -99,6 +111,7 @@ async fn push_in_stages(
     let source = find_source(node, &plan, caller, &request.source)?;
     let CheckedBatch { records, events, mut reply, without_id } =
         check(node, &plan, source, request, invalid_events, deadline).await?;
+    progress.without_id = without_id;
     super::redact(
         &plan,
         caller,
@@ -111,7 +124,7 @@ async fn push_in_stages(
     // Ingest does not report which events were late. This is inferred from each partition's maximum event time and
     // count of late records, before the append and after the events are applied.
     let before = lateness::positions(node, &OffsetVector::default(), deadline).await;
-    let appended_at = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
+    let appended_at = progress.stage.append_all(Arc::clone(&node.log), records, deadline).await?;
     let token = offsets_after(&appended_at);
     reply.appended = events.len() as u32;
     reply.token = Some(encode::token(&token));

@@ -3,7 +3,8 @@
 //! A repetition is safe only if ingest would recognize it as a duplicate of the first attempt. A client can see that
 //! the event has an id, but not whether the node reads it as one, or still remembers it.
 
-use featuregrid_protocol::plan::{LatenessClock, RecordPart, SourcePlan};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{CopyRisk, LatenessClock, Plan, SourcePlan};
 use featuregrid_protocol::time::{Span, Timestamp};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -11,7 +12,7 @@ use tonic::metadata::MetadataMap;
 /// The value is the control index that the client knew before its first attempt, a comma, and the milliseconds since.
 const HEADER: &str = "featuregrid-retry";
 /// How much later than its retry a first attempt may still reach the log. Kafka's producer alone tries for two minutes.
-const DELAY_MAX: Span = Span::seconds(300);
+pub(in crate::serve) const DELAY_MAX: Span = Span::seconds(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::serve) struct PushRetry {
@@ -39,49 +40,48 @@ impl PushRetry {
     /// and `now` the log timestamp of the retry.
     pub(super) fn check(
         self,
-        control_index: u64,
-        source: &SourcePlan,
+        plan: &Plan,
+        id: SourceId,
         event_time: Option<Timestamp>,
         newest: Timestamp,
         now: Timestamp,
     ) -> Result<(), Status> {
+        let source = &plan.sources[id];
         let newest = if source.lateness_clock == LatenessClock::AppendTime { newest.max(now) } else { newest };
-        let why = match event_time.filter(|_| has_stable_ids(source)) {
+        // Clients show the reason only up to a semicolon.
+        let why = match (event_time, CopyRisk::of(plan, id)) {
             // Other definitions may read another id, or choose another partition.
-            _ if control_index != self.control_index => "the definitions may have changed since the first attempt",
-            None => "the event has no `event_id`",
-            Some(time) if !self.is_id_known(source, time, newest) => {
+            _ if plan.index.0 != self.control_index => "the definitions may have changed since the first attempt",
+            (None, _) | (_, Some(CopyRisk::NoId)) => "the event has no `event_id`",
+            (_, Some(CopyRisk::ChangingLookup { .. })) => {
+                "the join key or `where` of a view uses a lookup, which may give the copy a different value"
+            }
+            (Some(time), _) if !self.is_id_known(source, time, newest) => {
                 "the `event_id` of the first attempt may have expired"
             }
-            Some(_) if may_count_delayed_attempt(source) => {
-                "the first attempt may still arrive after its `event_id` has expired; set a `dedup_window` of at least 5m"
+            (_, Some(CopyRisk::NewEventTime | CopyRisk::ShortWindow)) if source.id_retention() < DELAY_MAX => {
+                "the first attempt may still arrive after its `event_id` has expired (set a `dedup_window` of at least 5m)"
             }
-            Some(_) => return Ok(()),
+            _ => return Ok(()),
         };
         Err(Status::failed_precondition(format!("the push is not repeated, because {why}")))
     }
 
+    /// A node that was behind the log may have admitted a retry whose id had expired. `newest` is the largest event
+    /// time in the partition after the append.
+    pub(super) fn warning(self, source: &SourcePlan, event_time: Timestamp, newest: Timestamp) -> Option<String> {
+        let warning = "this push was a retry, and its `event_id` may have expired meanwhile; if the first attempt was \
+                       appended too, this copy is late or counts a second time";
+        (!self.is_id_known(source, event_time, newest)).then(|| warning.to_owned())
+    }
+
     /// Whether the id of the first attempt is certainly still known when the partition has reached `newest`.
-    pub(super) fn is_id_known(self, source: &SourcePlan, event_time: Timestamp, newest: Timestamp) -> bool {
+    fn is_id_known(self, source: &SourcePlan, event_time: Timestamp, newest: Timestamp) -> bool {
         // If the event time is that of the append, the first attempt had an earlier one.
-        let first_time =
-            if source.event_timestamp.from == RecordPart::Record { event_time - self.age } else { event_time };
+        let first_time = if source.has_append_times() { event_time - self.age } else { event_time };
         // Beyond the allowed lateness, a copy is late even if its id is known.
         newest <= first_time + source.id_retention().min(source.allowed_lateness)
     }
-}
-
-/// Usually a copy is late as soon as its id has expired, so it does not count. That is not so if the id expires sooner, or
-/// if each copy gets a new event time.
-fn may_count_delayed_attempt(source: &SourcePlan) -> bool {
-    let expires_before_lateness = source.id_retention() < source.allowed_lateness;
-    let has_new_times = source.event_timestamp.from == RecordPart::Record;
-    (expires_before_lateness || has_new_times) && source.id_retention() < DELAY_MAX
-}
-
-/// Whether two deliveries of an event have the same id. Their places in the log differ.
-pub(in crate::serve) fn has_stable_ids(source: &SourcePlan) -> bool {
-    source.event_id.as_ref().is_some_and(|id| id.from != RecordPart::Record)
 }
 
 #[cfg(test)]
@@ -100,11 +100,11 @@ mod tests {
              feature_views: {{ spend: {{ entity: user, source: payments, features: {{ n: {{ count: true, window: 1h }} }} }} }}"
         );
         let plan = definition::compile(&definitions, "shop", None, ControlIndex(0)).unwrap();
-        let source = &plan.sources[plan.sources.id_of("payments").unwrap()];
+        let plan = Plan { index: ControlIndex(control_index), ..plan };
+        let source = plan.sources.id_of("payments").unwrap();
         let time = Timestamp(1_767_225_600_000_000);
         let retry = PushRetry::parse("7,20000").unwrap();
-        let checked =
-            retry.check(control_index, source, Some(time), time + Span::seconds(newest), time + Span::seconds(90));
+        let checked = retry.check(&plan, source, Some(time), time + Span::seconds(newest), time + Span::seconds(90));
         checked.err().map(|status| status.message().to_owned())
     }
 

@@ -83,7 +83,7 @@ pub struct PartitionDecision {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ResumeRefusal {
-    #[error("--at names offset {at}, but the partition has the offsets from {earliest} to {end}")]
+    #[error("--at specifies offset {at}, but the partition has offsets from {earliest} to {end}")]
     OutOfBounds { at: Offset, earliest: Offset, end: Offset },
     #[error("offset {copy} holds a record that was already counted; leave out --at, or name a later offset")]
     BeforeCopy { copy: Offset },

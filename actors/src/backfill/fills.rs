@@ -112,7 +112,7 @@ pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
         .filter(|id| plan.derivations().looked_up(*id).any(|view| view.name == table));
     let names = Vec::from_iter(readers.map(|id| plan.sources[id].name.as_str())).join(",");
     (!names.is_empty()).then(|| format!(
-        "past events keep the rows that they have looked up; after a correction of the past, run `featuregrid apply DEFINITIONS --refill {names}`"
+        "past events keep the rows that they looked up; after correcting past data, run `featuregrid apply DEFINITIONS --refill {names}`"
     ))
 }
 
@@ -197,7 +197,7 @@ pub fn warnings(served: &Plan, target: &Plan, has_history: bool) -> Vec<String> 
 
         for view in target.derivations().looked_up(id).filter(|view| differs_from_history(served, target, view)) {
             let view = &view.name;
-            lines.push(format!("`{name}` looks up `{view}`, whose state has other events than its history, so new lookups differ from past ones or need repairs; add --rebuild {view}"));
+            lines.push(format!("`{name}` looks up `{view}`, whose state contains different events from its history, so new lookups differ from past ones or need repairs; add --rebuild {view}"));
         }
 
         let longest_wait = |plan: &Plan| plan.sources.derived(id)?.lookups.iter().map(|lookup| lookup.wait).max();
@@ -205,11 +205,11 @@ pub fn warnings(served: &Plan, target: &Plan, has_history: bool) -> Vec<String> 
             && let Some(wait) = longest_wait(target)
             && longest_wait(served) < Some(wait)
         {
-            lines.push(format!("a miss delays all views of `{name}` by {wait}, already during the backfill"));
+            lines.push(format!("a miss delays all views of `{name}` by {wait}, even during the backfill"));
         }
         if is_new && !has_history {
             lines.push(format!(
-                "`{name}`, its parent and all that it looks up have an event history in the object store, although `history.every` is off"
+                "`{name}`, its parent and everything it looks up have an event history in the object store, although `history.every` is off"
             ));
         }
     }

@@ -69,11 +69,11 @@ impl RecordExplainer<'_> {
         Some(match outcome {
             RecordOutcome::Late => self.explain_late(record),
             RecordOutcome::Dead(DeadReason::BeforeImport) => format!(
-                "event_timestamp: {time} lies before {}, up to which an import has the events",
+                "event_timestamp: {time} is before {}, the end of the imported events",
                 self.reader.plan.imports().imported_until(self.reader.partition.source())
             ),
             RecordOutcome::Dead(DeadReason::Undated) => {
-                "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
+                "the record has no timestamp; set one in the producer, or write `undated: accept`".to_owned()
             }
             RecordOutcome::Dead(DeadReason::Future) => self.explain_future(record),
             RecordOutcome::Dead(DeadReason::TooLarge) => self.explain_too_large(record),
@@ -110,7 +110,7 @@ impl RecordExplainer<'_> {
         let edge = source.stays_late_before(self.reader.partition);
         if time < edge {
             return format!(
-                "event_timestamp: {time} lies before {edge}, and was late when allowed_lateness was raised"
+                "event_timestamp: {time} is before {edge}, and was late when allowed_lateness was raised"
             );
         }
 
@@ -127,7 +127,7 @@ impl RecordExplainer<'_> {
         let time = self.event_time;
         match source.kind {
             SourceKind::ChangingRows(..) => format!(
-                "event_timestamp: {time} is more than max_skew ({}) after {}, so the row does not count until its next change",
+                "event_timestamp: {time} is more than max_skew ({}) after {}, so the row is not counted until its next change",
                 source.max_skew, record.log_timestamp
             ),
             SourceKind::Table(_) => {
@@ -164,7 +164,7 @@ impl RecordExplainer<'_> {
         let Some(field) = self.reader.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
             DecodedField::Null if field.from == RecordPart::Lookups => format!(
-                "{}: the lookup has found no value, so the join key is null; a default with coalesce(...) also counts this event, and a new row only later ones",
+                "{}: the lookup found no value, so the join key is null; a default with coalesce(...) would count this event too, while a new row only affects later events",
                 field.name
             ),
             DecodedField::Missing
@@ -279,8 +279,8 @@ fn undecodable_json(payload: &[u8]) -> String {
         [] => return "the payload is empty".to_owned(),
         [0xef, 0xbb, 0xbf, ..] if is_repairable => "begins with a byte order mark; reading: 2 skips it",
         [0, ..] if is_repairable => "begins with the schema id of a registry; reading: 2 skips it",
-        [b'[', ..] if is_repairable => "is a list, not an object; reading: 2 takes lists",
-        [b'"', ..] if is_repairable => "is a text that holds JSON; reading: 2 reads it",
+        [b'[', ..] if is_repairable => "is a list, not an object; reading: 2 accepts lists",
+        [b'"', ..] if is_repairable => "is a string that contains JSON; reading: 2 reads it",
         _ if is_repairable => "has a bare NaN or Infinity, which is not JSON; reading: 2 reads it",
         [0, _, _, _, _, ..] => "begins with a schema id and is not JSON; write format: avro or format: protobuf",
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16; write it as UTF-8",

@@ -12,7 +12,7 @@ use thiserror::Error;
 pub enum ErasureKeyError {
     #[error("there are no keys; name at least one, as JOIN_KEY=VALUE")]
     NoKeys,
-    #[error("`{name:.100}` is no join key of any source or table; use one of these: {known}")]
+    #[error("`{name:.100}` is not a join key of any source or table; use one of these: {known}")]
     NoJoinKey { name: String, known: String },
     #[error("a value of `{0}` is empty; write the value, or leave it out")]
     EmptyValue(String),
@@ -88,8 +88,8 @@ impl CheckedKeys {
 
 fn spelling_warning(join_key: &str) -> String {
     format!(
-        "the sources spell a value of `{join_key}` differently, as a text and as a number, so it counts only as it is \
-        written; if the shortest spelling of the number is the same person, name that too"
+        "the sources spell a value of `{join_key}` differently, as text and as a number, so it is matched only \
+        exactly as written; if the shortest spelling of the number is the same person, name that too"
     )
 }
 

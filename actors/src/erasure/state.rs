@@ -97,7 +97,7 @@ impl ErasureState {
     pub fn problems(&self, erasure: ControlIndex) -> Vec<String> {
         let mut problems = if self.store.rewritten < erasure { self.store.problems.clone() } else { Vec::new() };
         if self.store.rebased < erasure {
-            problems.push("some ranges have no new snapshot yet; see `featuregrid status` if that lasts".to_owned());
+            problems.push("some ranges have no new snapshot yet; see `featuregrid status` if this persists".to_owned());
         } else if self.store.collected < erasure {
             problems.push("the old snapshots stay until they are older than store.garbage_age".to_owned());
         }

@@ -77,7 +77,7 @@ fn why_shared(source: &SourcePlan, key: &NamedKey) -> Option<String> {
     // then removes the payer's event.
     let is_declared_without_lookup = source.past.keys.declared.contains(&NamedKey { lookup: None, ..key.clone() });
     if !is_declared_without_lookup {
-        return Some(format!("looks up `{name}` by another field than the record's own key"));
+        return Some(format!("looks up `{name}` by a field other than the record's own key"));
     }
 
     // In an `explode` path such as `orders.items`, `orders` may be a list too. So every field under the first step

@@ -85,7 +85,7 @@ fn listed_marks(listing: &EventListing, used: &BTreeSet<&str>) -> Option<String>
     }
 
     let lines = counts.iter().map(|((name, mark), count)| {
-        let end = if mark.needs_repair() { ", until a repair" } else { "" };
+        let end = if mark.needs_repair() { ", until it is repaired" } else { "" };
         format!("{name} has the mark `{}` in {count} of the listed events{end}", mark.name())
     });
     (!counts.is_empty()).then(|| Vec::from_iter(lines).join("; "))

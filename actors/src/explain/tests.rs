@@ -134,7 +134,7 @@ fn the_reason_of_a_flag_is_a_listed_mark_or_an_event_of_any_entity() {
     assert_eq!(reason_after(&[("u1", Some(LookupMark::Awaited)), ("u2", None)]), None);
     assert!(reason_after(&[("u1", None), ("u2", Some(LookupMark::Inexact))]).is_some());
     let own = reason_after(&[("u1", Some(LookupMark::Later)), ("u1", None)]).unwrap();
-    assert_eq!(own, "before.n has the mark `later` in 1 of the listed events, until a repair");
+    assert_eq!(own, "before.n has the mark `later` in 1 of the listed events, until it is repaired");
     let other = reason_after(&[("u1", None), ("u2", Some(LookupMark::Later))]).unwrap();
     assert!(other.starts_with("before.n has a mark in an event that may belong to any entity"), "{other}");
 }

@@ -123,7 +123,7 @@ impl CommitLogs {
 
         if files.is_empty() && count > 0 {
             return Err(ListingError::Refused(format!(
-                "by {STREAM_LOG} or the markers {COMMITTED}*, no file there is committed; wait for the job, or run it again"
+                "according to {STREAM_LOG} or the markers {COMMITTED}*, no file there is committed; wait for the job, or run it again"
             )));
         }
         Ok(())
@@ -137,7 +137,7 @@ impl CommitLogs {
             // An uncommitted `part-` file is left by a failed task. Any other name was not written by Spark.
             if !committed.contains(name) && !name.starts_with("part-") {
                 return Err(ListingError::Refused(format!(
-                    "{name} lies in the folder of a streaming sink of Spark, whose {STREAM_LOG} does not name it; move it elsewhere"
+                    "{name} is in the folder of a Spark streaming sink, whose {STREAM_LOG} does not list it; move it elsewhere"
                 )));
             }
             return Ok(committed.contains(name));
@@ -186,7 +186,7 @@ fn committed_by_stream(tree: &impl FileTree, log: &[SourceFile]) -> Result<BTree
     for (expected, (number, file)) in (first..).zip(batches.range(first..)) {
         if *number != expected {
             return Err(ListingError::Refused(format!(
-                "{STREAM_LOG} lacks batch {expected}, so it is unknown which files count; restore that file"
+                "{STREAM_LOG} lacks batch {expected}, so it is unknown which files are committed; restore that file"
             )));
         }
         // The first line is the version.
@@ -200,7 +200,7 @@ fn committed_by_stream(tree: &impl FileTree, log: &[SourceFile]) -> Result<BTree
 
 fn damaged(file: &SourceFile) -> ListingError {
     ListingError::Refused(format!(
-        "{} is damaged or unfinished, so it is unknown which files count; restore it, or run its job again",
+        "{} is damaged or unfinished, so it is unknown which files are committed; restore it, or run its job again",
         file.name
     ))
 }

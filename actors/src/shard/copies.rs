@@ -35,7 +35,7 @@ impl PartitionCopies {
     pub fn warning(self, source: &SourcePlan) -> String {
         let [one, other] = self.example.map(|at| format!("partition {} offset {}", at.partition.number(), at.offset));
         format!(
-            "`{}` has copies of events in different partitions, which count twice despite their `event_id` ({} found, such as {one} and {other}); let producers and pushes use the same record key and partitioner, and add no partitions while they retry; `distinct_count` of the id ignores copies",
+            "`{}` has copies of events in different partitions, which count twice despite their `event_id` ({} found, such as {one} and {other}); make producers and pushes use the same record key and partitioner, and do not add partitions while they retry; `distinct_count` of the id ignores copies",
             source.name, self.count
         )
     }

@@ -60,7 +60,7 @@ pub enum InstallError {
         number: usize,
     },
     /// A backfill has ended or a source was resumed since the range's manifest was read.
-    #[error("range {range}: the snapshot is from before the end of a backfill or a resume; read its manifest again")]
+    #[error("range {range}: the snapshot predates the end of a backfill or a resume; read its manifest again")]
     Outdated { range: RangeId },
     /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]

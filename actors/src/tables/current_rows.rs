@@ -65,10 +65,10 @@ impl CurrentRows {
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let Self { reordered, undated, .. } = *self;
         let order_warning = (reordered > 0).then(|| format!(
-            "{reordered} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"
+            "{reordered} changes are dated before the previous change to their row, and take effect at the time of that change; if the files are not in the order of the changes, sort them by `log_timestamp`"
         ));
         let time_warning = (undated > 0).then(|| format!(
-            "{undated} changes have no `log_timestamp`, so they also replace their rows in the past; for the rows as they were, add the time of each change under that name"
+            "{undated} changes have no `log_timestamp`, so they also replace their rows in the past; to keep the past versions of the rows, add the time of each change under that name"
         ));
         order_warning.into_iter().chain(time_warning)
     }

@@ -201,7 +201,7 @@ fn rows_ahead_hide_no_present_row_and_have_a_limit() {
     rig.load(Requested).unwrap();
     assert_eq!([0, 25, 9999].map(|at| rig.read("u1", at)), [0, 25, 2048].map(Some));
     rig.write("b", [row("u1", 3000, 1)]);
-    assert!(refusal(&rig, Requested).starts_with("c/t/b: a key would have 2049 rows that are dated ahead"));
+    assert!(refusal(&rig, Requested).starts_with("c/t/b: a key would have 2049 rows that are dated in the future"));
 }
 
 #[test]

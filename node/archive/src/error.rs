@@ -23,7 +23,7 @@ pub enum PastError {
     /// Any other failure, such as a record that cannot be decoded, or a panic.
     #[error(transparent)]
     Other(#[from] ClassifiedError),
-    #[error("the caller has stopped the reading")]
+    #[error("the caller stopped reading")]
     Cancelled,
 }
 

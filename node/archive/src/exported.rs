@@ -93,7 +93,7 @@ impl ExportedHistory {
             let earlier = chain.range(..footer.to.next).next_back();
             ensure!(
                 earlier.is_none_or(|(_, earlier)| earlier.to.next <= footer.from.next),
-                "{} has offsets of partition {partition} that another file of an event history has too, so its events would count twice; import one history at a time, the later ones with --append",
+                "{} overlaps another event history file in the offsets of partition {partition}, so its events would count twice; import one history at a time, the later ones with --append",
                 path.display()
             );
             chain.insert(footer.from.next, footer);

@@ -174,7 +174,7 @@ impl MergedFile {
     pub(crate) fn extract(&self, original: &HistoryFileName) -> anyhow::Result<CheckedHistoryFile> {
         let found = self.originals.iter().find(|footer| footer.from.start() == original.start());
         let footer =
-            *found.filter(|_| self.originals.len() > 1).context("it does not tell which files it has replaced")?;
+            *found.filter(|_| self.originals.len() > 1).context("it does not record which files it replaced")?;
         let row_at = |offset: Offset| self.offsets.partition_point(|of_row| (*of_row as Offset) < offset);
         let first_row = row_at(footer.from.next);
 

@@ -24,10 +24,10 @@ pub(crate) struct TestCase<'y> {
 impl<'y> TestCase<'y> {
     /// Parses all cases of a file.
     pub(crate) fn all(plan: &Plan, root: &'y YamlNode) -> Result<Vec<Self>, CaseMistake> {
-        let [section] = by_keys(entries(root)?, "key of a file of cases", ["cases"])?;
+        let [section] = by_keys(entries(root)?, "key of a case file", ["cases"])?;
         let cases = entries_of(section)?;
         if cases.is_empty() {
-            return Err(CaseMistake::new(root.at, "the file has no case; write each under `cases`, below its name"));
+            return Err(CaseMistake::new(root.at, "the file has no cases; write each under `cases`, below its name"));
         }
         cases.into_iter().map(|entry| Self::parse(plan, entry)).collect()
     }
@@ -42,7 +42,7 @@ impl<'y> TestCase<'y> {
 
         let read_nodes = reads_section.map(CaseEntry::items).transpose()?.unwrap_or_default();
         if read_nodes.is_empty() {
-            return Err(entry.mistake("the case expects nothing; add `reads`, each with `as_of`, `keys` and `expect`"));
+            return Err(entry.mistake("the case has no expectations; add `reads`, each with `as_of`, `keys` and `expect`"));
         }
         let reads = read_nodes.iter().map(|node| CaseRead::parse(plan, node)).collect::<Result<_, _>>()?;
         Ok(Self { entry, records, reads })
@@ -103,7 +103,7 @@ fn unexpected_outcome(ReplayedRecord { written, outcome, problem, .. }: &Replaye
 fn differences(replay: &CaseReplay<'_>, expected: &ViewExpectation<'_>, found: &EvaluatedView) -> Vec<CaseFailure> {
     let view = expected.entry.name;
     if expected.features.is_empty() {
-        let message = format!("nothing is expected of {view}; write its features with their values, or use --update");
+        let message = format!("there are no expected values for {view}; write its features with their values, or use --update");
         return vec![CaseFailure { line: expected.entry.at.line, message, details: Vec::new() }];
     }
 

@@ -83,7 +83,7 @@ impl<'y> CaseEntry<'y> {
 }
 
 fn position(name: &str, kind: &str, known: &[&str]) -> Result<usize, String> {
-    let unknown = || format!("`{name:.80}` is no {kind}; {}", suggest::advice(name, known.iter().copied()));
+    let unknown = || format!("`{name:.80}` is not a valid {kind}; {}", suggest::advice(name, known.iter().copied()));
     known.iter().position(|candidate| *candidate == name).ok_or_else(unknown)
 }
 
@@ -114,7 +114,7 @@ fn describe(problem: &YamlProblem) -> String {
         YamlProblem::Alias | YamlProblem::Anchor { .. } | YamlProblem::Tag { .. } => {
             "anchors, aliases and tags are not allowed in cases; write the value out".to_owned()
         }
-        YamlProblem::TooDeep => "this is nested too deeply; write the event as a text, in `$payload`".to_owned(),
+        YamlProblem::TooDeep => "this is nested too deeply; write the event as a string, in `$payload`".to_owned(),
         YamlProblem::CollectionAsKey { .. } => "a key must be a name; lists and maps belong after the `:`".to_owned(),
         YamlProblem::FurtherDocument => "a second YAML document begins here; remove `---`".to_owned(),
     }
@@ -128,7 +128,7 @@ fn refuse_duplicates(node: &YamlNode) -> Result<(), CaseMistake> {
             let mut lines = BTreeMap::new();
             for entry in entries(node)? {
                 if let Some(first) = lines.insert(entry.name, entry.at.line) {
-                    return Err(entry.mistake(format!("`{:.80}` is in line {first} already; remove one", entry.name)));
+                    return Err(entry.mistake(format!("`{:.80}` already appears in line {first}; remove one", entry.name)));
                 }
                 refuse_duplicates(entry.value)?;
             }

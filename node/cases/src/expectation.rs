@@ -85,7 +85,7 @@ impl ExpectedPart {
             found += &format!(" ({})", reading.status.name());
         }
         match self {
-            _ if is_blank(expected) => format!("is {found}, and nothing is expected; write a value, or use --update"),
+            _ if is_blank(expected) => format!("is {found}, but has no expected value; write a value, or use --update"),
             Self::Value => format!("is {found}, expected {}", cell(expected).into_json()),
             Self::Status => format!("is {found}, expected {}", cell(expected).into_text()),
         }

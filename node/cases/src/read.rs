@@ -37,7 +37,7 @@ impl<'y> CaseRead<'y> {
         }
         if expected.is_empty() {
             let advice = "add `expect: { VIEW: { FEATURE: VALUE } }`, or `expect: { VIEW: }` for --update to fill in";
-            return Err(CaseMistake::new(at, format!("the read expects nothing; {advice}")));
+            return Err(CaseMistake::new(at, format!("the read has no expected values; {advice}")));
         }
 
         let read = Self { at, as_of, keys: entries_of(keys)?, request: entries_of(request)?, expected };
@@ -72,7 +72,7 @@ impl<'y> CaseRead<'y> {
             let entry = self.keys.iter().find(|key| key.name == name).ok_or_else(missing)?;
             let text = entry.text()?;
             if text.len() > KEY_PART_BYTES_MAX {
-                return Err(entry.mistake(format!("the key has more than {KEY_PART_BYTES_MAX} bytes, the limit")));
+                return Err(entry.mistake(format!("the key exceeds the limit of {KEY_PART_BYTES_MAX} bytes")));
             }
 
             // A number must become the same key text as it does in the source's events.

@@ -92,10 +92,10 @@ fn partition_number(source: &SourcePlan, entry: CaseEntry<'_>) -> Result<u32, Ca
     match source.kind {
         SourceKind::Events | SourceKind::Derived(_) => {}
         SourceKind::ChangingRows(..) => {
-            return Err(entry.mistake("the changes of a source with `row_key` have one order; remove `$partition`"));
+            return Err(entry.mistake("the changes of a source with `row_key` form a single ordered sequence; remove `$partition`"));
         }
         SourceKind::Table(_) => {
-            return Err(entry.mistake("the rows of a table have one order; remove `$partition`"));
+            return Err(entry.mistake("the rows of a table form a single ordered sequence; remove `$partition`"));
         }
     }
     let wrong = |_| entry.mistake(format!("`$partition`: write a whole number from 0 to {}", u16::MAX));

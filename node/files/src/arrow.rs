@@ -44,7 +44,7 @@ fn scalars(value_type: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef>
         Value::Timestamp(at) => Some(at.0.into()),
         _ => None,
     };
-    let int = |value| unscaled(value).map(i64::try_from).transpose().context("a whole number does not fit 64 bits");
+    let int = |value| unscaled(value).map(i64::try_from).transpose().context("a whole number does not fit in 64 bits");
 
     Ok(match value_type {
         ValueType::Bool => Arc::new(values.map(|value| Some(*value? == Value::Bool(true))).collect::<BooleanArray>()),

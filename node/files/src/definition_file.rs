@@ -9,7 +9,7 @@ use featuregrid_protocol::definition::{self, DefinitionFile, DefinitionSet, Vari
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::wire::v1;
 
-const NO_DEFINITIONS: &str = "there are no definitions; add a file named *.yaml (*.test.yaml, *.vars.yaml and names that begin with a dot do not count)";
+const NO_DEFINITIONS: &str = "there are no definitions; add a file named *.yaml (*.test.yaml, *.vars.yaml and names that begin with a dot are ignored)";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DefinitionInput {
@@ -89,7 +89,7 @@ impl DefinitionInput {
             let file = path.display().to_string();
             let variables = definition::read_variables(&text_file::read(path)?, &file)?;
             if variables.is_empty() {
-                warnings.push(format!("{file}: warning: the file sets no variable"));
+                warnings.push(format!("{file}: warning: the file does not set any variables"));
             }
             for (name, word) in variables {
                 places.insert(name.clone(), format!("{file}:{}", word.at.line));

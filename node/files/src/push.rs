@@ -54,9 +54,9 @@ struct UnusualRecords {
 impl UnusualRecords {
     fn warnings(&self) -> impl Iterator<Item = String> {
         let kinds = [
-            (self.tombstones, "tombstones, which are no events and are left out"),
-            (self.admitted, "records with `admit`, which may count again in a second push, also with an `event_id`"),
-            (self.float_keys, "rows with a key like `7.0`, which is text here, and so another entity than `7`"),
+            (self.tombstones, "tombstones, which are not events and are left out"),
+            (self.admitted, "records with `admit`, which may be counted again if pushed twice, even with an `event_id`"),
+            (self.float_keys, "rows with a key like `7.0`, which is text here, and therefore a different entity from `7`"),
         ];
         kinds.into_iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{kind}: {count}"))
     }
@@ -134,7 +134,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
         let declared = &self.plan.sources[source];
         ensure!(
             record.source(self.plan, source)? == source,
-            "the row is of another source; push the files of each source separately"
+            "the row belongs to another source; push the files of each source separately"
         );
         let Some(payload) = &record.payload else {
             self.unusual.tombstones += 1;

@@ -32,11 +32,11 @@ const CHECKS: RetryPolicy = RetryPolicy { first: Duration::from_millis(250), max
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum IncompletePolicy {
-    /// Refuse rows with a token, and warn about rows with a time alone.
+    /// Refuse rows with a token, and warn about rows that have only a time.
     Auto,
     /// Refuse both.
     Refuse,
-    /// Warn, and compute the values from the events that are there.
+    /// Warn, and compute the values from the available events.
     Allow,
 }
 
@@ -101,7 +101,7 @@ impl HistoryFindings {
     /// Adds the warnings about rows whose computed values may differ from the served ones.
     fn warn_of_differences(&self, warnings: &mut Vec<String>) {
         warnings.extend(self.other_definitions.iter().map(|(index, rows)| {
-            format!("{rows} rows were served under other definitions (control index {index}), or by a source that was replaced since; their values may differ from the served ones")
+            format!("{rows} rows were served under other definitions (control index {index}), or by a source that has since been replaced; their values may differ from the served ones")
         }));
         warnings.extend(self.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
         warnings.extend(
@@ -117,7 +117,7 @@ impl HistoryFindings {
         }
         if self.served_partial > 0 {
             warnings.push(format!(
-                "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
+                "{} rows were served while a new feature had partial coverage; here it includes the earlier events too, so their values may differ from the served ones",
                 self.served_partial
             ));
         }

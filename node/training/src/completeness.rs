@@ -74,7 +74,7 @@ impl fmt::Display for IncompleteRows {
             None if self.is_unwritten => write!(f, "there is none yet; {NO_HISTORY_ADVICE}"),
             None => write!(
                 f,
-                "`ends/history` does not say how far it is complete; a running node writes that within `history.every`, unless the format level is 1"
+                "`ends/history` does not record the time up to which it is complete; a running node writes that within `history.every`, unless the format level is 1"
             ),
         }
     }

@@ -68,7 +68,7 @@ impl<'a> LookupSources<'a> {
             }
 
             if inputs.iter().any(|events| events.is_pipe(plan)) {
-                bail!("a pipe cannot be read twice, as the lookups of `{}` need; save it as a file", source.name);
+                bail!("a pipe cannot be read twice, which the lookups of `{}` require; save it as a file", source.name);
             }
             let mut parent_groups = groups.to_vec();
             parent_groups.retain(|group| group.may_have(plan, inputs, plan.sources.root_source(id)));

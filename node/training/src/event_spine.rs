@@ -93,10 +93,10 @@ impl EventSpine<'_> {
             );
         }
         if inputs.iter().any(|input| input.is_pipe(plan)) {
-            bail!("a pipe cannot be read twice, as --spine-from needs; save it as a file");
+            bail!("a pipe cannot be read twice, which --spine-from requires; save it as a file");
         }
         if let Some((from, until)) = self.from.zip(self.until) {
-            ensure!(from < until, "--from {from} is not before --until {until}; exchange them");
+            ensure!(from < until, "--from {from} is not before --until {until}; swap them");
         }
         Ok(id)
     }

@@ -85,7 +85,7 @@ impl TrainingLabel {
         ensure!(view.result_type(result.result).is_scalar(), "a label must be a single value, and this is a list");
         ensure!(
             !plan.source_of(view).has_row_key(),
-            "a label needs a source of events, but the rows of this one change, because it has a `row_key`; give the outcomes as events of another source"
+            "a label needs a source of events, but the rows of this one change, because it has a `row_key`; provide the outcomes as events of another source"
         );
 
         let plan = definitions.plan_for_label(QualifiedName { view: &view.name, feature: &feature.name })?;
@@ -174,7 +174,7 @@ impl LabelJob<'_> {
             taken.extend(added);
             spine.key_columns(plan.reads().readable(label.result.view))?;
             if self.events.iter().any(|events| events.is_pipe(plan)) {
-                bail!("a pipe cannot be read twice, as --label needs; save it as a file");
+                bail!("a pipe cannot be read twice, which --label requires; save it as a file");
             }
         }
         Ok(())
@@ -208,7 +208,7 @@ impl LabelJob<'_> {
             let ties: usize = probe.report.summary.views.iter().map(|view| view.just_after_event).sum();
             if ties > 0 {
                 warnings.push(format!(
-                    "in {ties} rows, the label `{name}` includes an event of `{}` with the time of the row; if that is the row's own event, make the rows with --spine-from",
+                    "in {ties} rows, the label `{name}` includes an event of `{}` at the same time as the row; if that is the row's own event, generate the rows with --spine-from",
                     source.name
                 ));
             }

@@ -192,7 +192,7 @@ impl TrainingJob<'_> {
         let rounds = QueryRound::all(self.plan, &spine, &joins)?;
         let has_pipe = self.events.iter().any(|events| events.is_pipe(self.plan));
         if rounds.len() > 1 && has_pipe {
-            bail!("a pipe cannot be read twice, as a join with a feature in its `key` needs; save it as a file");
+            bail!("a pipe cannot be read twice, which a join with a feature in its `key` requires; save it as a file");
         }
         // The queries of a pass get half of the memory, and leave the rest to the events.
         let query_bytes_max = if has_pipe { usize::MAX } else { memory / 2 };

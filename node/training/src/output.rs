@@ -53,7 +53,7 @@ impl TableFormat {
             "parquet" => Self::Parquet,
             "arrows" => Self::Stream,
             other => bail!(
-                "{}: the ending `.{other}` is unknown; use .parquet, .csv, .tsv or .jsonl, or .arrows for an Arrow stream",
+                "{}: the extension `.{other}` is unknown; use .parquet, .csv, .tsv or .jsonl, or .arrows for an Arrow stream",
                 path.display()
             ),
         })
@@ -92,7 +92,7 @@ pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     match spine.columns.iter().find(|column| added_columns.contains(&column.name)) {
         None => Ok(()),
         Some(SpineColumn { name, .. }) => bail!(
-            "{}, column `{name}`: {} adds a column of the same name; rename the one of the spine",
+            "{}, column `{name}`: {} adds a column of the same name; rename the spine's column",
             spine.path().display(),
             path.display()
         ),

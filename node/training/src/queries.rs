@@ -121,7 +121,7 @@ impl<'a> QueryRound<'a> {
             if !fits {
                 let name = &self.spine.columns[*column].name;
                 bail!(
-                    "{}, column `{name}`: the key has more than {KEY_PART_BYTES_MAX} bytes, the limit",
+                    "{}, column `{name}`: the key exceeds the limit of {KEY_PART_BYTES_MAX} bytes",
                     self.spine.location(row)
                 );
             }

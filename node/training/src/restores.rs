@@ -19,7 +19,7 @@ pub(crate) fn rows_before_restores(
 ) -> anyhow::Result<BTreeMap<String, usize>> {
     let mut effects = Vec::new();
     if mode == TrainingMode::AsKnown {
-        effects.push("without a token, they know each event of that time from its log timestamp on".to_owned());
+        effects.push("without a token, they treat each event of that period as known from its log timestamp".to_owned());
     }
     let of_files = plan.tables().filter(|table| !plan.source_of(table).has_row_topic());
     let tables = Vec::from_iter(of_files.map(|table| format!("`{}`", table.name)));
@@ -32,7 +32,7 @@ pub(crate) fn rows_before_restores(
     for ClusterRestore { copied_at, restored_at, .. } in reader.restores()?.0 {
         let rows = spine.rows.iter().filter(|row| (copied_at..restored_at).contains(&row.as_of)).count();
         if rows > 0 && !effects.is_empty() {
-            found.insert(format!("lie between a backup and its restore at {restored_at}; {effects}"), rows);
+            found.insert(format!("fall between a backup and its restore at {restored_at}; {effects}"), rows);
         }
     }
     Ok(found)

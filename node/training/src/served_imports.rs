@@ -54,7 +54,7 @@ impl OtherImportCause {
             ),
             Self::Deleted => {
                 format!(
-                    "{rows} rows were served with an import that was replaced since, and whose files are deleted or damaged, {consequence}"
+                    "{rows} rows were served with an import that has since been replaced, and whose files are deleted or damaged, {consequence}"
                 )
             }
             Self::NoPass => format!(

@@ -46,7 +46,7 @@ impl TemporaryFile {
         self.get_or_create().and_then(|file| act(&file)).map_err(|error| {
             let folder = std::env::temp_dir();
             io::Error::other(format!(
-                "the events do not fit into memory, and a file for them in {} failed: {error}; set TMPDIR to a folder with space, or allow more memory (--memory, or --memory-limit of a node)",
+                "the events do not fit into memory, and spilling them to a file in {} failed: {error}; set TMPDIR to a folder with space, or allow more memory (--memory, or --memory-limit of a node)",
                 folder.display()
             ))
         })

@@ -216,7 +216,7 @@ impl SummaryBuilder {
             if found_nothing && let Some((spine_start, spine_end)) = spine_times {
                 // Name the first cause that applies.
                 let cause = if counts.not_requested == rows {
-                    "the reads that the spine records did not ask for it".to_owned()
+                    "the reads recorded in the spine did not request it".to_owned()
                 } else if counts.rows == 0 {
                     let keys: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
                     format!("`{}` is null in all of them", keys.join("` or `"))
@@ -282,7 +282,7 @@ fn before_topic_warning(view: &str, source: &str, period: UnappliedPeriod, count
 /// The warning that some rows of the spine lie long after `last`, the last event of `source`.
 fn ended_source_warning(source: &str, last: Timestamp, counts: &ReadCounts) -> String {
     let rows =
-        if counts.after_events == 1 { "1 row lies".to_owned() } else { format!("{} rows lie", counts.after_events) };
+        if counts.after_events == 1 { "1 row is".to_owned() } else { format!("{} rows are", counts.after_events) };
     let advice = "if the files end too early, these windows lack events: add newer files, or remove the rows";
     format!("{rows} more than an hour after the last event of `{source}`, {last}; {advice}")
 }
@@ -356,9 +356,9 @@ fn sample_key(plan: &Plan, spine: &Spine, read: usize) -> Option<Vec<String>> {
 
 /// Explains that no keys match, with an example from each side, because they often differ only in spelling.
 fn other_keys(view: &str, requested: Option<&[String]>, events: &ViewEvents) -> String {
-    let mut cause = format!("no key of the spine is in the events of `{view}`");
+    let mut cause = format!("none of the spine's keys occur in the events of `{view}`");
     if let Some(requested) = requested {
-        let sample = events.sample_key.as_ref().map(|sample| format!(", the events {:?}", key::parts(sample)));
+        let sample = events.sample_key.as_ref().map(|sample| format!(", and the events have {:?}", key::parts(sample)));
         cause = format!("{cause}; for example, the spine has {requested:?}{}", sample.unwrap_or_default());
     }
     cause
@@ -370,7 +370,7 @@ fn other_times(view: &ViewPlan, first: Timestamp, last: Timestamp, events: Optio
     match events {
         Some((oldest, _)) if last <= oldest => {
             format!(
-                "the spine ends at {last}, and the events begin at {oldest}; only events before a row count, so {ADVICE}"
+                "the spine ends at {last}, and the events begin at {oldest}; only events before a row's time are counted, so {ADVICE}"
             )
         }
         Some((_, newest)) if view.longest_window().is_some_and(|window| window.begins_after(newest, first)) => {
@@ -378,7 +378,7 @@ fn other_times(view: &ViewPlan, first: Timestamp, last: Timestamp, events: Optio
                 "the spine begins at {first}, more than the longest window after the last event, {newest}; {ADVICE}"
             )
         }
-        Some(_) => "no row has an event of its key in the longest window before its time".to_owned(),
-        None => "no key has a row of the table at its time".to_owned(),
+        Some(_) => "no row has an event for its key in the longest window before its time".to_owned(),
+        None => "no key has a table row at the requested time".to_owned(),
     }
 }

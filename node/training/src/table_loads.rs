@@ -194,7 +194,7 @@ impl UnversionedRows {
 impl fmt::Display for UnversionedRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lines = self.0.iter().map(|((name, time), rows)| match *time {
-            Timestamp::MAX => format!("{rows} rows need `{name}`, whose first load has not ended"),
+            Timestamp::MAX => format!("{rows} rows need `{name}`, whose first load has not finished"),
             time => format!(
                 "{rows} rows are from before the first load of `{name}` at {time}, which had only the last version of each row"
             ),
@@ -243,7 +243,7 @@ impl TableFindings {
 
     pub(crate) fn unfollowed_lines(&self) -> Vec<String> {
         let lines = self.unfollowed.iter().map(|((name, until), rows)| {
-            format!("{rows} rows up to {until} are from times in which the loader of `{name}` may have missed changes, so their values have partial_coverage; leave them out, or add a complete export as --events {name}=PATH")
+            format!("{rows} rows up to {until} are from periods in which the loader of `{name}` may have missed changes, so their values have partial_coverage; leave them out, or add a complete export as --events {name}=PATH")
         });
         lines.collect()
     }

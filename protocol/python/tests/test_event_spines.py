@@ -158,7 +158,7 @@ def test_label_is_null_in_a_long_silence_after_an_import(has_later_event: bool) 
         grid.import_events("payments", paid, complete=True)
         if has_later_event:
             grid.push("payments", {"id": "now", "card": 1, "shop": "a", "amount": 1, "ts": datetime.now(timezone.utc)})
-        with pytest.warns(fg.DataWarning, match="reaches a long silence.*`labels_complete`"):
+        with pytest.warns(fg.DataWarning, match="overlaps a long period without events.*`labels_complete`"):
             assert values(fg.training_set(grid, grid.store, **options), ["next"]) == expected
         end = start + timedelta(hours=3)
         options |= {"labels_complete": {"next": [(start, end)]}} if has_later_event else {"labels_until": end}
@@ -179,15 +179,16 @@ def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
             inputs = (grid, grid.store)
             options |= {"until": after.ts[100].to_pydatetime(), "wait": PATIENCE, "known": "as-happened"}
         if origin == "imports":
-            with pytest.warns(fg.DataWarning, match="no event between"):
+            with pytest.warns(fg.DataWarning, match="no events between"):
                 grid.import_events("payments", paid, complete=True)
         elif origin == "two imports":
-            with pytest.warns(fg.DataWarning, match="no event between"):
+            with pytest.warns(fg.DataWarning, match="no events between"):
                 grid.import_events("payments", before, until=after.ts[0].to_pydatetime(), complete=True)
             grid.import_events("payments", paid[200:], append=True, until=start + timedelta(days=3, hours=1))
         elif origin == "topic":
             grid.push_many("payments", values(paid, list(paid)))
-        with pytest.warns(fg.DataWarning, match=f"reaches a long silence.*from {before.ts.max():%Y-%m-%dT%H:%M}"):
+        gap = f"overlaps a long period without events.*from {before.ts.max():%Y-%m-%dT%H:%M}"
+        with pytest.warns(fg.DataWarning, match=gap):
             labels = fg.training_set(*inputs, **options)["next"]
 
         # The events before the hole are too old to be read for this row.
@@ -196,7 +197,8 @@ def test_label_is_null_in_a_hole_among_the_events(origin: str) -> None:
         options.update(features=["spend:recent"], known="as-happened")
         with pytest.warns(fg.DataWarning) as caught:
             late = fg.training_set(*inputs, at_end_of_hole, **options)
-        assert late["next"].isna().all() and any("reaches a long silence" in str(it.message) for it in caught)
+        assert late["next"].isna().all()
+        assert any("overlaps a long period without events" in str(it.message) for it in caught)
 
     # The window is 90 seconds long, and events may be a minute late.
     reaches_hole = before.ts + timedelta(seconds=150) >= before.ts.max()
@@ -218,7 +220,7 @@ def complete_days(first: int, end: int) -> dict[str, list[tuple[datetime, dateti
 
 def test_label_warns_of_an_outage_with_stray_events() -> None:
     hours = [number / 10 + 0.05 for number in range(1, 2400) if not 960 <= number < 1440 or number % 15 == 5]
-    with pytest.warns(fg.DataWarning, match="too low in 1 rows whose window reaches a dip.*16 instead of about 240"):
+    with pytest.warns(fg.DataWarning, match="too low in 1 rows whose window overlaps a dip.*16 instead of about 240"):
         assert label_of_days(hours, [2, 5, 8]) == [20, 1, 20]
     assert label_of_days(hours, [2, 8]) == [20, 20]
     assert label_of_days(hours, [2, 5, 8], labels_complete=complete_days(4, 6)) == [20, 1, 20]
@@ -271,7 +273,7 @@ def test_confirmed_holiday_hides_no_later_outage() -> None:
 
 def test_stated_end_of_the_events_hides_no_outage() -> None:
     hours = [hour / 10 + 0.05 for hour in range(4800) if not 2400 <= hour < 3360]
-    with pytest.warns(fg.DataWarning, match="null in 1 rows whose window reaches a long silence"):
+    with pytest.warns(fg.DataWarning, match="null in 1 rows whose window overlaps a long period without events"):
         assert label_of_days(hours, [2, 12, 20], labels_until=START + timedelta(days=22)) == [20, None, 0]
 
 
@@ -425,7 +427,7 @@ def test_label_warns_of_a_partition_that_stays_quiet(tmp_path: Path) -> None:
 def test_label_is_null_in_a_hole_of_one_partition(tmp_path: Path) -> None:
     file = two_partitions(tmp_path, missing=range(301, 600))
     spine = pd.DataFrame({"card": 0, "as_of": [START + timedelta(days=day, minutes=1) for day in (1, 3, 5)]})
-    with pytest.warns(fg.DataWarning, match="null in 1 rows whose window reaches a long silence"):
+    with pytest.warns(fg.DataWarning, match="null in 1 rows whose window overlaps a long period without events"):
         table = fg.evaluate(DEFINITIONS, {"chargebacks": file}, spine, features=["disputes"], labels=FRAUD)
     assert values(table, ["fraud"]) == [{"fraud": 6}, {"fraud": None}, {"fraud": 6}]
 

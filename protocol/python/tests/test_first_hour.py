@@ -123,5 +123,5 @@ def test_push_many_to_a_table_names_the_cause() -> None:
 
 
 def test_import_warns_if_its_files_end_long_before_until() -> None:
-    with fg.LocalNode(PAYMENTS, timeout=PATIENCE) as grid, pytest.warns(fg.DataWarning, match="no event between"):
+    with fg.LocalNode(PAYMENTS, timeout=PATIENCE) as grid, pytest.warns(fg.DataWarning, match="no events between"):
         grid.import_events("payments", payments(range(50)), until=START + timedelta(days=9), complete=True)

@@ -113,7 +113,7 @@ fn files_need_no_log_timestamps_under_reading_2() {
 #[test]
 fn suspicious_input_is_pointed_out() {
     let eval = |events, spine| run(&["eval"], &DEFINITIONS, events, spine);
-    assert_says(&eval(EVENTS, "user_id,as_of\n007,1772800000"), 0, r#"the spine has ["007"], the events ["7"]"#);
+    assert_says(&eval(EVENTS, "user_id,as_of\n007,1772800000"), 0, r#"the spine has ["007"], and the events have ["7"]"#);
     assert_says(&eval(EVENTS, "user_id,as_of\n7,20260305"), 0, "spine:2: `as_of` is read as 1970");
     assert_says(&eval(EVENTS, ""), 0, "the spine has no rows");
     assert_says(&eval("", SPINE), 0, "the events have no rows");
@@ -128,7 +128,7 @@ fn the_ending_selects_the_output_format() {
     let spine = "user_id,as_of,note,zip,label\n7,1772800000,\"a,b\",007,1\n8,1772800000,,1,0.5\n";
     let write =
         |name| run(&["training-set", "--known=as-happened", "-o", &folder.at(name)], &DEFINITIONS, EVENTS, spine);
-    assert_says(&write("table.xlsx"), 1, "the ending `.xlsx` is unknown");
+    assert_says(&write("table.xlsx"), 1, "the extension `.xlsx` is unknown");
     assert_eq!((write("table.CSV").code, write("table.parquet").code), (Some(0), Some(0)));
     assert_eq!(
         std::fs::read_to_string(folder.at("table.CSV")).unwrap(),

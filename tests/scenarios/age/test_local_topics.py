@@ -117,7 +117,7 @@ def test_apply_names_the_table_that_loses_shared_records(servers, moved):
     push(node, "b")
 
     done = apply(servers, node, **tables | {moved: table("new")})
-    assert "table `b` loses the records that it has shared with `a`" in done.stderr
+    assert "table `b` loses the records that it shared with `a`" in done.stderr
 
 
 @pytest.mark.parametrize("others", [{"b": table("x")}, {}], ids=["in force", "removed"])

@@ -84,7 +84,8 @@ def test_ignored_applied_at_gives_a_warning(servers):
 def test_row_without_a_usable_arrival_is_invalid(servers, arrival, cause):
     store, rows = LabelStore(servers), [*LABELS, LABELS[0] | {"applied_at": arrival}]
     done = store.add(rows, "--arrival-column", "applied_at", check=False)
-    assert done.returncode == 1 and "labels.jsonl:4: its arrival `applied_at`" in done.stderr and cause in done.stderr
+    assert done.returncode == 1 and "labels.jsonl:4: its arrival time `applied_at`" in done.stderr
+    assert cause in done.stderr
     assert "invalid 1" in store.add(rows, "--arrival-column", "applied_at", "--skip-invalid").stdout
 
 

@@ -194,12 +194,12 @@ def test_mistaken_intervals_are_refused_or_named(servers):
         ([file, "--from", "yesterday", *interval[2:]], "--from"),
         ([other, "--append", "--until", iso(payments.ago(7))], "use --from instead of --append"),
         ([other, "--append", "--until", iso(payments.ago(7.5))], "already"),
-        ([other, "--append", *interval[2:]], "no row lies from"),
+        ([other, "--append", *interval[2:]], "no row is between"),
         ([servers.write("empty.jsonl", ""), "--append", *interval[2:]], "the next --append"),
     ]:
         assert words in refused(node, "import", "payments", *arguments)
     skipped = node.command("import", "payments", file, other, "--append", *interval[2:]).stderr
-    assert f"no event between {iso(payments.ago(7))} and" in skipped and "are not imported" in skipped
+    assert f"no events between {iso(payments.ago(7))} and" in skipped and "are not imported" in skipped
     cut, _ = day(payments, 5, payments.between(payments.ago(6), payments.ago(5))[:9])
     warnings = node.command("import", "payments", cut, *interval).stderr
     assert "check that the export is whole" in warnings and f"and {interval[3]}; if the source had some" in warnings

@@ -249,7 +249,7 @@ def test_bad_input_is_named_before_anything_runs(servers):
     others = servers.write_lines("others.jsonl", [{"user": "u1", "time": 1}])
     assert "no view accepts any event of `payments`" in refusal(definitions, "--events", others)
     table = servers.write("table.csv", "user,shop,amount,ts\nu1,s1,1,2026-01-01T00:00:00Z\n")
-    assert "take JSON lines" in refusal(definitions, "--events", table)
+    assert "use JSON lines" in refusal(definitions, "--events", table)
     large = servers.write_lines("large.jsonl", (it | {"note": "x" * 10_000} for it in events(600)))
     assert "--brokers" in refusal(definitions, "--events", large, "--partitions", 1)
     assert "is not an empty folder" in refusal(definitions, *sample, out=servers.folder)

@@ -165,7 +165,7 @@ def test_empty_training_set_names_its_cause(servers, view, state):
         spine=SPINE.replace("2026", "2025")
     )
     assert "more than the longest window after the last event" in warning(spine=SPINE.replace("2026", "2027"))
-    assert 'the spine has ["U1"], the events ["u1"]' in warning(spine=SPINE.replace("u1", "U1"))
+    assert 'the spine has ["U1"], and the events have ["u1"]' in warning(spine=SPINE.replace("u1", "U1"))
     assert "`user_id` is null in all" in warning(spine=SPINE.replace("u1", ""))
 
 

@@ -73,5 +73,5 @@ def test_replay_leaves_out_the_dead_letters_of_a_derived_source(servers):
     shop = start(servers, ONLY_DERIVED)
     shop.send([shop.payment(merchant_id="unknown")])
     [record] = until("the payment is rejected", lambda: shop.node.json("dlq", "ls"))
-    assert record["source"] == "enriched" and "the lookup has found no value" in record["explanation"]
+    assert record["source"] == "enriched" and "the lookup found no value" in record["explanation"]
     assert shop.node.json("dlq", "replay") == [{"matched": 0, "replayed": 0}]

@@ -177,7 +177,7 @@ def test_admitted_record_counts_and_its_repetition_warns_of_a_replay(servers):
             "timestamp: ts",
             'timestamp: { path: ts, pattern: "%d.%m.%Y", zone: UTC }',
             "parquet",
-            "texts in that pattern",
+            "text in that pattern",
         ),
         ("format: json", "format: { csv: { columns: [id, user_id, amount, ts] } }", "jsonl", "push CSV, Parquet"),
     ],
@@ -194,7 +194,7 @@ def test_nothing_in_a_file_or_a_flag_is_passed_over_in_silence(servers):
     (done,) = node.json("push", "payments", "--events", log := servers.write_lines("log.jsonl", records))
     assert (done["appended"], done["invalid"]) == (1, 0)
     said = node.command("push", "payments", "--events", log).stderr
-    assert "tombstones" in said and "may count again" in said
+    assert "tombstones" in said and "may be counted again" in said
     file = servers.write("clash.csv", f"id,user_id,amount,ts,shop,shop.city\n2,u1,1,{now},s1,Bonn\n")
     assert "`shop.city` has the place" in node.command("push", "payments", "--events", file, check=False).stderr
     assert node.command("push", "payments", json.dumps(event), "--zone", "UTC", check=False).returncode == 2

@@ -157,10 +157,10 @@ def test_times_are_read_with_their_offsets(servers):
 @pytest.mark.parametrize(
     "kind, cell, cause",
     [
-        ("vector(1024)", np.arange(1024.0), "lacks items, which NumPy has replaced by `...`"),
+        ("vector(1024)", np.arange(1024.0), "is missing items, which NumPy has replaced by `...`"),
         ("{ list: int }", np.array([1234567891, np.nan]), "NumPy may have rounded"),
         ("{ list: text }", [None], 'is [null] from pandas or NumPy, and ["None"] from DuckDB'),
-        ("{ list: text }", {"a"}, "is a set of Python"),
+        ("{ list: text }", {"a"}, "is a Python set"),
     ],
 )
 def test_ambiguous_list_is_refused_with_its_place_and_cause(servers, kind, cell, cause):

@@ -193,6 +193,6 @@ def test_long_text_leaves_out_its_whole_event(servers):
 
 def test_rows_long_after_the_last_event_are_counted_in_a_warning(servers):
     spine = [{"user_id": "u1", "as_of": f"2026-03-05T{it}Z"} for it in ("13:03:00", "13:03:01", "20:00:00")]
-    warning = "2 rows lie more than an hour after the last event of `purchases`, 2026-03-05T12:03:00Z"
+    warning = "2 rows are more than an hour after the last event of `purchases`, 2026-03-05T12:03:00Z"
     assert warning in train(servers, example(), spine).stderr
     assert "more than an hour" not in train(servers, example(), spine[:1]).stderr

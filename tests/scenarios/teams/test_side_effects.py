@@ -77,7 +77,7 @@ def test_empty_file_and_line_break_in_a_flag_are_named(servers):
     folder = folder_of(servers, {"shop.yaml": PLATFORM, "ads.yaml": ""})
     assert "ads.yaml: warning: the file is empty" in featuregrid("validate", folder).stderr
     variables = servers.write("prod.vars", "# none yet\n")
-    assert "warning: the file sets no variable" in featuregrid("validate", folder, "--vars", variables).stderr
+    assert "warning: the file does not set any variables" in featuregrid("validate", folder, "--vars", variables).stderr
     assert "line break" in featuregrid("serve", "--var", "A=1\nB=2", check=False).stderr
 
 

@@ -104,7 +104,7 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
         // `reading: 1` does not follow paths into strings that contain JSON.
         return Some(match same.text_at {
             Some(at) if field.rules.reading == ReadingVersion::One => {
-                format!("`{}` is a text that holds JSON; reading: 2 looks inside", PathStep::join(&same.steps[..at]))
+                format!("`{}` is a string that contains JSON; reading: 2 looks inside", PathStep::join(&same.steps[..at]))
             }
             _ if same.steps == field.path => return None,
             _ => format!("the record has it as path: {}", PathStep::join(&same.steps)),
@@ -113,7 +113,7 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
 
     if let Some((path, list)) = paths.iter().find_map(|path| Some((path, path.list_on(&field.path)?))) {
         let [path, list] = [&path.steps[..], list].map(PathStep::join);
-        return Some(format!("did you mean path: {path}? For an event of each element, write explode: {list}"));
+        return Some(format!("did you mean path: {path}? For one event per element, write explode: {list}"));
     }
 
     let closest = suggest::closest(&wanted, spellings.iter().map(String::as_str));

@@ -19,7 +19,7 @@ use crate::decode::field::DecodedField;
 use crate::decode::placeholder::{UNAVAILABLE, UNCARRIED};
 
 const UNAVAILABLE_ADVICE: &str =
-    "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL, and take a new snapshot";
+    "is Debezium's placeholder for an unavailable value; set REPLICA IDENTITY FULL, and take a new snapshot";
 
 /// Quotes the faulty value and states what is wrong with it.
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
@@ -28,13 +28,13 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let problem = match (fault.kind, value) {
         (_, DecodedField::Invalid(text)) => describe_invalid(field, fault, text),
         (FaultKind::Key, _) => {
-            format!("is no join key, which is a text or number of at most {KEY_PART_BYTES_MAX} bytes")
+            format!("is not a valid join key, which must be a string or number of at most {KEY_PART_BYTES_MAX} bytes")
         }
         (FaultKind::ComputedKey, _) => "is an input of a computed join key that is null or too long".to_owned(),
-        (FaultKind::EventId, _) => "is no event id, which is a text or number".to_owned(),
-        (FaultKind::EventTime, _) => format!("is no timestamp{}", suffix(time_advice(value, &field.rules))),
+        (FaultKind::EventId, _) => "is not a valid event id, which must be a string or number".to_owned(),
+        (FaultKind::EventTime, _) => format!("is not a valid timestamp{}", suffix(time_advice(value, &field.rules))),
         (FaultKind::WrongType(of), _) => {
-            format!("is no {}{}", type_name(field, of), suffix(advice(value, of, &field.rules)))
+            format!("is not a valid {}{}", type_name(field, of), suffix(advice(value, of, &field.rules)))
         }
         (FaultKind::OutOfRange(of), _) => {
             format!("is out of range for {}{}", type_name(field, of), suffix(fitting_type(value)))
@@ -42,20 +42,20 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         (FaultKind::Vector(length), _) => {
             let dimension = if let Some(FieldKind::Vector(dimension)) = field.kind { dimension } else { 0 };
             let found = length
-                .map_or_else(|| "is no list of finite numbers".to_owned(), |count| format!("has {count} numbers"));
+                .map_or_else(|| "is not a list of finite numbers".to_owned(), |count| format!("has {count} numbers"));
             format!("{found}, but the type is vector({dimension})")
         }
-        (FaultKind::List(None), _) => "is no list; write it as JSON, such as [1, 2] or [\"a\"]".to_owned(),
+        (FaultKind::List(None), _) => "is not a list; write it as JSON, such as [1, 2] or [\"a\"]".to_owned(),
         (FaultKind::List(Some(length)), _) => {
             format!("has {length} items, but the type is {}; shorten it, or raise `max`", declared())
         }
-        (FaultKind::ListItem(at), _) => format!("has an unfit item at index {at}; the type is {}", declared()),
+        (FaultKind::ListItem(at), _) => format!("has an invalid item at index {at}; the type is {}", declared()),
         (FaultKind::KeyType, _) => {
             let kind = if field.kind == Some(FieldKind::Number(NumericDomain::Int)) { "int" } else { "number" };
-            format!("is no {kind}, as this key must be; {}", key_advice(value))
+            format!("is not a valid {kind}, which this key requires; {}", key_advice(value))
         }
-        (FaultKind::LongText, _) => format!("is longer than {TABLE_TEXT_BYTES_MAX} bytes, the limit of a table"),
-        (FaultKind::LargeRow, _) => format!("makes the row larger than {TABLE_ROW_BYTES_MAX} bytes, the limit"),
+        (FaultKind::LongText, _) => format!("is longer than {TABLE_TEXT_BYTES_MAX} bytes, the limit for tables"),
+        (FaultKind::LargeRow, _) => format!("makes the row larger than the limit of {TABLE_ROW_BYTES_MAX} bytes"),
         (FaultKind::Unavailable, _) => UNAVAILABLE_ADVICE.to_owned(),
         (FaultKind::Rounded, _) => {
             format!("loses digits, because a number without a type is decimal(6){}", suffix(fitting_type(value)))
@@ -85,7 +85,7 @@ fn describe_invalid(field: &FieldPlan, fault: &FieldFault, text: &str) -> String
 
     match field.rules.encoding {
         Some(encoding) => format!("is not valid {}", encoding.name()),
-        None if text.parse::<f64>().is_ok() => format!("is no JSON object, so {} cannot be read", field.location()),
+        None if text.parse::<f64>().is_ok() => format!("is not a JSON object, so {} cannot be read", field.location()),
         None => format!("is not valid JSON, so {} cannot be read", field.location()),
     }
 }
@@ -144,14 +144,14 @@ fn advice(value: &DecodedField<'_>, wanted: ValueType, rules: &FieldRules) -> Op
     const DEBEZIUM: &str = "Debezium's decimals need encoding: base64";
     let lenient = FieldRules::of(ReadingVersion::Two);
     let advice = match (wanted, value) {
-        _ if value.is_null(&lenient) => "reading: 2 takes it as null",
+        _ if value.is_null(&lenient) => "reading: 2 reads it as null",
         (ValueType::Timestamp, _) => return time_advice(value, rules),
         (ValueType::Decimal(_), DecodedField::Composite(json)) if json.contains("\"scale\"") => DEBEZIUM,
         (_, DecodedField::Composite(_)) => "extend the path to a value inside it",
         // No setting helps with a float.
         (ValueType::Float, _) => return None,
-        (ValueType::Bool, _) => value.truth(&lenient).map(|_| "reading: 2 takes it as one")?,
-        (ValueType::Text, _) if rules.reading == ReadingVersion::One => "reading: 2 takes it as text",
+        (ValueType::Bool, _) => value.truth(&lenient).map(|_| "reading: 2 accepts it")?,
+        (ValueType::Text, _) if rules.reading == ReadingVersion::One => "reading: 2 reads it as text",
         (_, DecodedField::Text(text)) if text.starts_with("0x") => "hexadecimal numbers need encoding: hex",
         (_, DecodedField::Text(text)) if text.starts_with('\0') => "big-endian numbers need encoding: binary",
         (ValueType::Decimal(_) | ValueType::Int, DecodedField::Text(text)) if resembles_base64(text) => {
@@ -190,7 +190,7 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
     Some(if needs_upgrade {
         "the last day of 9999 needs `featuregrid upgrade`".to_owned()
     } else if text.strip_suffix("us").is_some_and(|micros| micros.parse::<i64>().is_ok()) {
-        "it lies outside of the years up to 9999, as `infinity` does; export null or 9999-12-31 instead".to_owned()
+        "it is outside the supported years (up to 9999), as `infinity` is; export null or 9999-12-31 instead".to_owned()
     } else if let Some(pattern) = &rules.pattern {
         format!("it does not match the pattern {pattern:?}")
     } else if let Some(number) = number::shortest(&text) {

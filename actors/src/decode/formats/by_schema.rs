@@ -285,13 +285,13 @@ impl SchemaDecoder {
                 format!("there is no schema {id}; add it as `format: {{ {name}: {{ schemas: {{ {id}: SCHEMA }} }} }}`")
             }
             (Some((id, framed)), None) => self.explain_message(id, framed).unwrap_or_else(|| {
-                format!("the payload is not {name} of schema {id}; check `format` and the producer")
+                format!("the payload is not valid {name} for schema {id}; check `format` and the producer")
             }),
             (None, _) if payload.starts_with(b"\xc3\x01") => {
-                "the payload has Avro's single-object encoding, which is not supported; let the producer write a schema id or plain Avro".to_owned()
+                "the payload has Avro's single-object encoding, which is not supported; make the producer write a schema id or plain Avro".to_owned()
             }
             (None, _) if payload.starts_with(b"Obj\x01") => {
-                "the payload is an Avro file; let the producer write each value as one record".to_owned()
+                "the payload is an Avro file; make the producer write each value as one record".to_owned()
             }
             (None, None) => {
                 format!("the record has no schema id; plain {name} needs `format: {{ {name}: {{ schema: SCHEMA }} }}`")

@@ -61,7 +61,7 @@ pub enum ControlLogDamage {
 pub enum SnapshotLoss {
     /// The range has no manifest, but can be rebuilt at startup, from the event log or from its parent's snapshot. This
     /// is normal in a new cluster, until a node claims the range.
-    #[error("{0} is missing, so a start needs all records since the cluster began; {RESTORE}")]
+    #[error("{0} is missing, so starting requires all records since the cluster began; {RESTORE}")]
     Unclaimed(ObjectKey),
     #[error(
         "{0} is missing, and the log alone cannot rebuild a range after an import, a backfill or a split; {REPLACE}"
@@ -69,7 +69,7 @@ pub enum SnapshotLoss {
     Missing(ObjectKey),
     #[error("{manifest} lacks the rows of the import or backfill that began at control entry {backfill}; {REPLACE}")]
     Outdated { manifest: ObjectKey, backfill: u64 },
-    #[error("{lease} is missing or damaged, and had the newest offsets of {manifest}; {RESTORE}")]
+    #[error("{lease} is missing or damaged, and it held the newest offsets of {manifest}; {RESTORE}")]
     Lease { lease: ObjectKey, manifest: ObjectKey },
 }
 

@@ -194,7 +194,7 @@ impl SinkRunner {
                 merged.merge(positions);
             } else if is_stopped {
                 // The previous owner may have learned of a resume before this node.
-                return Err("its source is stopped; `featuregrid sources resume` continues it".to_owned());
+                return Err("its source is stopped; `featuregrid sources resume` resumes it".to_owned());
             } else {
                 let notice = "the cluster was restored to before a resume of its source, so records may be sent again";
                 self.outbox.dead_letters.last_error = Some(notice.to_owned());

@@ -171,7 +171,7 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
         }
         let Some(file) = timeline.adds_ahead else { return Ok(()) };
         Err(LoadError::Refused(format!(
-            "{}: a key would have {} rows that are dated ahead, and the limit is {}; export the later ones nearer to their time",
+            "{}: a key would have {} rows that are dated in the future, and the limit is {}; export the later ones closer to their time",
             path_below(&self.source.origin(), &self.files[file as usize].name),
             timeline.ahead,
             self.ahead_max

@@ -208,7 +208,7 @@ impl<'p> FieldColumn<'p> {
             let why = match names::find_member(columns.iter().map(String::as_str), first_step) {
                 Err(ambiguity) => ambiguity.to_string(),
                 Ok(_) => format!(
-                    "column `{column}` is missing, which source `{}` declares; the columns are {}",
+                    "column `{column}` is missing, but source `{}` declares it; the columns are {}",
                     source.name,
                     names::listed(columns.iter())
                 ),

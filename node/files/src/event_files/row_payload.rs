@@ -73,7 +73,7 @@ pub(super) fn write(
             let is_inserted = payload.insert(&name.split('.').collect::<Vec<_>>(), cell);
             ensure!(
                 is_inserted,
-                "column `{name}` has the place of another column in the event; rename or remove one of them"
+                "column `{name}` maps to the same path as another column in the event; rename or remove one of them"
             );
         }
     }
@@ -100,7 +100,7 @@ fn insert_field<'a>(
     // A pattern may lack the seconds or the offset, so a time that is written in it might not read back the same.
     ensure!(
         field.rules.pattern.is_none() || !matches!(value, DecodedField::Time { .. }),
-        "{} has a `pattern`, but its column has timestamps; write them as texts in that pattern, or use `featuregrid import`",
+        "{} has a `pattern`, but its column has timestamps; write them as text in that pattern, or use `featuregrid import`",
         field.location()
     );
 
@@ -112,7 +112,7 @@ fn insert_field<'a>(
             let is_found = follow_json(json, place.rest) != DecodedField::Missing;
             ensure!(
                 is_found || *value == DecodedField::Missing,
-                "the column spells {} in another way; rename its members",
+                "the column spells {} differently; rename its members",
                 field.location()
             );
             let steps_to_cell = field.path.len() - place.rest.len();

@@ -10,7 +10,7 @@ use super::log_record::FileRecord;
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::FileRows;
 
-const STAGED_RECORDS: &str = "the rows that an `apply` has loaded are included even if it was cancelled; pass the cluster's object store as --events to exclude cancelled changes";
+const STAGED_RECORDS: &str = "the rows that an `apply` loaded are included even if it was cancelled; pass the cluster's object store as --events to exclude cancelled changes";
 
 impl<'p> EventFile<'p> {
     /// Like [`Self::read_rows`], for the log records of a table.

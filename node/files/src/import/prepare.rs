@@ -132,7 +132,7 @@ pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, Classified
     })?;
     match plan.sources[source].kind {
         SourceKind::ChangingRows(..) => Err(ClassifiedError::invalid(format!(
-            "`{name}` has `row_key`, so it gets all its rows from its topic, however old; write a snapshot of them to that"
+            "`{name}` has `row_key`, so it gets all its rows from its topic, however old; write a snapshot of them to that topic"
         ))),
         SourceKind::Table(_) => Err(ClassifiedError::invalid(format!(
             "`{name}` is a table, which gets its rows from its topic or its files"
@@ -152,7 +152,7 @@ fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<S
             format!("no row is before {until}, because the oldest is at {oldest}; correct --until")
         }
         (Some((oldest, newest)), _) => format!(
-            "no row lies from {from} to {until}, because the files have events from {oldest} to {newest}; correct the files or the times"
+            "no row is between {from} and {until}, because the files have events from {oldest} to {newest}; correct the files or the times"
         ),
         (None, Timestamp::MIN) => "the files have no rows with events; check the export".to_owned(),
         (None, _) => {
@@ -166,7 +166,7 @@ fn left_out(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {
     let ImportOptions { from, until, .. } = *options;
     let rows = counts.before_from + counts.after_until;
     (rows > 0).then(|| format!(
-        "{rows} rows do not lie from {from} to {until}, and are not imported; unless another import or the topic has them, import their time with all its files"
+        "{rows} rows are not between {from} and {until}, and are not imported; unless another import or the topic has them, import that period with all of its files"
     ))
 }
 
@@ -179,9 +179,9 @@ fn hole_finder(interval: Option<Span>) -> HoleFinder {
 fn hole_warning(finder: HoleFinder) -> Option<String> {
     let holes = finder.finish().holes;
     let (longest, shorter) = holes.split_first()?;
-    let others = if shorter.is_empty() { String::new() } else { format!(", and in {} shorter holes", shorter.len()) };
+    let others = if shorter.is_empty() { String::new() } else { format!(", and in {} shorter gaps", shorter.len()) };
     Some(format!(
-        "the files have no event between {} and {}{others}; if the source had some, values are too low until you import them with --from and --until",
+        "the files have no events between {} and {}{others}; if the source had some, values are too low until you import them with --from and --until",
         longest.start, longest.end
     ))
 }

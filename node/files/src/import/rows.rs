@@ -229,9 +229,9 @@ impl<'p> RowChecker<'p> {
 
 /// Why the arrival from `column` is unusable. Such a row would silently be known from its own time.
 fn arrival_problem(column: &str, arrival: Option<Timestamp>) -> Option<String> {
-    let Some(time) = arrival else { return Some(format!("its arrival `{column}` is missing")) };
+    let Some(time) = arrival else { return Some(format!("its arrival time `{column}` is missing")) };
     let when = epoch::implausibility(time)?;
-    Some(format!("its arrival `{column}` is {time}, {when}, instead of a time or milliseconds since 1970"))
+    Some(format!("its arrival time `{column}` is {time}, {when}, instead of a time or milliseconds since 1970"))
 }
 
 pub(crate) const NO_SPACE: &str = "cannot write a temporary file; set TMPDIR to a folder with space for the events";
@@ -247,7 +247,7 @@ struct BlockChecker<'a, 'p, 'b> {
 impl RecordVisitor for BlockChecker<'_, '_, '_> {
     fn record(&mut self, source: SourceId, record: &FileRecord<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
         if record.source(self.checker.plan, source)? != source {
-            bail!(ClassifiedError::invalid("the row is of another source; import the files of each source separately"));
+            bail!(ClassifiedError::invalid("the row belongs to another source; import the files of each source separately"));
         }
         self.checker.add(&ImportedRow::of(record), record.arrival, location)
     }

@@ -228,7 +228,7 @@ fn check(
         Some(_) => "is damaged",
         None => "is gone",
     };
-    let remedy = "restore it from a copy of the object store, or delete what is left of it and repeat the import; if the source has several intervals, import the current files of all its time in one command, with --from and --until (`featuregrid status` lists the intervals)";
+    let remedy = "restore it from a copy of the object store, or delete what is left of it and repeat the import; if the source has several intervals, import the current files for all of them in one command, with --from and --until (`featuregrid status` lists the intervals)";
     Err(DamagedObject::new(store, key, problem.to_owned(), remedy).into())
 }
 

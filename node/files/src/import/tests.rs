@@ -101,7 +101,7 @@ fn interval_has_its_start_and_lacks_its_end() {
     assert_eq!(import.counts, wanted);
     assert_eq!(times(&import), [10, 39, 40, 99].map(minute));
     assert_eq!((import.index.rows(), import.index.newest()), (4, minute(99)));
-    assert!(import.warnings.iter().any(|it| it.starts_with("2 rows do not lie from")), "{:?}", import.warnings);
+    assert!(import.warnings.iter().any(|it| it.starts_with("2 rows are not between")), "{:?}", import.warnings);
 }
 
 #[test]

@@ -38,7 +38,7 @@ impl BucketTree {
         for file in listing.files.iter().chain(&listing.success) {
             let key = self.key_of(&file.name);
             let is_plain = Path::new(&key).components().all(|part| matches!(part, Component::Normal(_)));
-            ensure!(is_plain, "{}: its name is no path of a file; rename it", self.bucket.url(&key));
+            ensure!(is_plain, "{}: its name is not a valid file path; rename it", self.bucket.url(&key));
 
             let path = folder.join(key);
             self.save(file, &path, &mut progress)?;

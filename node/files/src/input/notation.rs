@@ -60,7 +60,7 @@ pub enum ArrivalTimes {
 }
 
 impl ArrivalTimes {
-    pub(crate) const IGNORED_WARNING: &str = "`applied_at` is ignored, so in training sets each event is known from its own time; to keep the arrivals, add `--arrival-column applied_at`";
+    pub(crate) const IGNORED_WARNING: &str = "`applied_at` is ignored, so in training sets each event is treated as known from its event time; to keep the arrival times, add `--arrival-column applied_at`";
 
     pub(crate) fn column(&self) -> Option<&str> {
         if let Self::Column(name) = self { Some(name) } else { None }
@@ -313,7 +313,7 @@ impl Decision {
             && let Some(row) = cells.iter().position(|cell| cell.is_some_and(is_misread))
         {
             bail!(
-                "{}: `{:.60}` has {first}, although the command says {second}; correct one of them",
+                "{}: `{:.60}` has {first}, although the command specifies {second}; correct one of them",
                 place(row),
                 cells.value(row)
             );

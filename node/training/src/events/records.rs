@@ -93,7 +93,7 @@ impl RecordVisitor for RecordSampler<'_> {
         let expects_json = source_plan.format.is_json() || source_plan.files().is_some();
         if record.is_json && !expects_json {
             bail!(
-                "it is JSON, but the topic of `{}` has another format; take files of the event history",
+                "it is JSON, but the topic of `{}` has another format; use event history files",
                 source_plan.name
             );
         }
@@ -152,6 +152,6 @@ impl RecordVisitor for RecordSampler<'_> {
         _: &[DecodedField<'_>],
         _: RowOfBlock<'_>,
     ) -> anyhow::Result<()> {
-        bail!("it has columns, but no payload for a topic; take JSON lines, or files of the event history")
+        bail!("it has columns, but no payload for a topic; use JSON lines or event history files")
     }
 }

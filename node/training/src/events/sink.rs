@@ -190,7 +190,7 @@ impl<'a> EventSink<'a> {
             (self.take_advances)(partition, advances)?;
         }
         if self.history.collector.as_ref().is_some_and(|rows| rows.bytes() > self.collected_bytes_max) {
-            let rows = "the rows of --spine-from, which --from and --until select,";
+            let rows = "the rows of --spine-from selected by --from and --until";
             bail!(SpineTooLarge(format!("{rows} need more than {} bytes", self.collected_bytes_max)));
         }
         Ok(self.history.spill_if_full()?)

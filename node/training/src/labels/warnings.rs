@@ -41,7 +41,7 @@ impl LabelWarnings<'_> {
         };
         let silences = list_longest(reached.into_iter().map(describe).collect())?;
         Some(format!(
-            "the label `{label}` is null in {rows} rows whose window reaches a long silence of `{source}` or of one of its partitions: {silences}; {ADVICE}"
+            "the label `{label}` is null in {rows} rows whose window overlaps a long period without events in `{source}` or in one of its partitions: {silences}; {ADVICE}"
         ))
     }
 
@@ -93,7 +93,7 @@ impl LabelWarnings<'_> {
         let reached = self.doubts().filter(|doubt| is_reached(&doubt.period));
         let periods = list_longest(reached.map(|doubt| (doubt.period.clone(), doubt.to_string())).collect())?;
         Some(format!(
-            "the label `{label}` may be too low in {rows} rows whose window reaches a dip in the events that it counts of `{source}`: {periods}; these rows have the flag `partial_coverage`; {ADVICE}"
+            "the label `{label}` may be too low in {rows} rows whose window overlaps a dip in the events that it counts from `{source}`: {periods}; these rows have the flag `partial_coverage`; {ADVICE}"
         ))
     }
 
@@ -101,13 +101,13 @@ impl LabelWarnings<'_> {
         let Self { label, root_source: SourcePlan { name: source, late_policy, .. }, extent, .. } = self;
         let late = extent.left_out.late;
         let replay = match late_policy {
-            LatePolicy::Drop => "`late_policy: drop` has not stored them, so import that time again",
+            LatePolicy::Drop => "`late_policy: drop` did not store them, so import that period again",
             LatePolicy::DeadLetter | LatePolicy::SideOutput => {
                 "admit them with `featuregrid dlq replay --reason late`, on each node unless `kafka.dead_letters` is set"
             }
         };
         (late > 0).then(|| format!(
-            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; {replay}, or give the complete events as files with `--order time`; this number includes the records that were erased, sent again, or replayed before `featuregrid upgrade`"
+            "the label `{label}` may be too low, because {late} records of `{source}` were late, and are not counted; {replay}, or provide the complete events as files with `--order time`; this number includes the records that were erased, sent again, or replayed before `featuregrid upgrade`"
         ))
     }
 
@@ -115,7 +115,7 @@ impl LabelWarnings<'_> {
         let Self { label, root_source: SourcePlan { name: source, .. }, extent, .. } = self;
         let unusable = extent.left_out.unusable;
         (unusable > 0).then(|| format!(
-            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; admit those of an imported time with `featuregrid dlq replay --reason before_import`, and send corrected events for the others, which does not lower this number"
+            "the label `{label}` may be too low, because {unusable} records of `{source}` became dead letters, including any replays that failed; `featuregrid dlq ls` shows why; admit those from an imported period with `featuregrid dlq replay --reason before_import`, and send corrected events for the others, which does not lower this number"
         ))
     }
 

@@ -75,7 +75,7 @@ impl SpineCells {
         Ok(Some(match self.cell(row).with_whole_floats() {
             TableCell::Null => return Ok(None),
             wrong @ (TableCell::Bool(_) | TableCell::Nested(_)) => {
-                bail!("{:.60} is not a key; keys are texts or numbers", wrong.into_json())
+                bail!("{:.60} is not a key; keys must be strings or numbers", wrong.into_json())
             }
             // Parquet pads a decimal to the scale of its column, and these zeros are not part of the key.
             TableCell::Number(decimal) if matches!(self, Self::Arrow(..)) => {

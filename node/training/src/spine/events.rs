@@ -22,9 +22,9 @@ use super::{AS_OF, Spine, SpineCells, SpineColumn, SpineRow};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum OwnEvent {
-    /// The values at the time of the event, as `before` of a push.
+    /// The values at the time of the event, like `before` in a push reply.
     Exclude,
-    /// The values a microsecond later, as `after` of a push.
+    /// The values a microsecond later, like `after` in a push reply.
     Include,
 }
 

@@ -230,7 +230,7 @@ impl SpineLoader<'_, '_> {
                 // The first file with rows determines the type.
                 cells if self.origin.rows == 0 => *cells = SpineCells::Arrow(field.clone(), Vec::new()),
                 SpineCells::Arrow(first, _) if first.data_type() == field.data_type() => {}
-                _ => bail!("{file}, column `{name}`: earlier files lack it or have another type; use one schema"),
+                _ => bail!("{file}, column `{name}`: earlier files lack it or have a different type; use one schema"),
             }
             columns.push(column);
         }

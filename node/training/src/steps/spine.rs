@@ -176,7 +176,7 @@ impl StepTask<'_> {
             round.for_each(&self.plan, &answers, |query| {
                 let sent = spine.request_values(&self.plan, query.read, query.row)?;
                 let reading = results.get(&id_of(&query, &sent)?).with_context(|| {
-                    format!("{}: the row was not there when its values were computed; save the spine, so that it cannot change", spine.location(query.row))
+                    format!("{}: the row did not exist when its values were computed; save the spine, so that it cannot change", spine.location(query.row))
                 })?;
                 found.push((query.row, query.read, reading));
                 Ok(())

@@ -269,7 +269,7 @@ fn errors_name_file_row_and_column() {
     );
     assert_contains(happened(r#"{"user":"u1","as_of":1}"#), &["do not contain the join keys of a view", "user_id"]);
 
-    assert_contains(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "texts or numbers"]);
+    assert_contains(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "strings or numbers"]);
     let known = |spine: &str| error_text(spine, &events, TrainingMode::AsKnown);
     assert_contains(known(r#"{"user_id":"u1","as_of":1}"#), &["events.jsonl:1", "applied_at"]);
     assert_contains(

@@ -14,11 +14,11 @@ use crate::input::notation::local_time;
 /// NumPy prints at most this many digits after the point.
 const NUMPY_DIGITS: usize = 8;
 
-const ELIDED: &str = "lacks items, which NumPy has replaced by `...`";
+const ELIDED: &str = "is missing items, which NumPy has replaced by `...`";
 const ROUNDED: &str = "has numbers that NumPy may have rounded to 9 digits";
 const UNZONED: &str = "has times without an offset, which may be local, or UTC as NumPy writes all times with a zone";
-const SET: &str = "is a set of Python, which has no order, or has texts with apostrophes from PostgreSQL";
-const UNNAMED: &str = "has records of PostgreSQL, which lack the names of their fields";
+const SET: &str = "is a Python set, which has no order, or has strings with apostrophes from PostgreSQL";
+const UNNAMED: &str = "has PostgreSQL records, which lack the names of their fields";
 
 /// The type of the items of a list, or of one field of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

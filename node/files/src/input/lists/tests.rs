@@ -62,7 +62,7 @@ fn lost_information_is_refused_with_its_cause() {
     assert!(first(FLOATS, &["[0. 1. 2. ... 7. 8. 9.]"]).contains("`...`"));
     assert!(first(TEXTS, &["['a' 'b' ... 'z']"]).contains("`...`"));
     assert!(first(INTS, &["[1.23456789e+09 nan]"]).contains("rounded"));
-    assert!(first(TEXTS, &["{'a'}"]).contains("set of Python"));
+    assert!(first(TEXTS, &["{'a'}"]).contains("Python set"));
 }
 
 #[test]

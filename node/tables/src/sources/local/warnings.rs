@@ -22,7 +22,7 @@ impl LocalTopics {
             for (other_id, other) in &sources[..number] {
                 if other.topic == source.topic && self.holder(plan, *other_id) != self.holder(plan, *id) {
                     warnings.insert(format!(
-                        "without Kafka, `{}` and `{}` do not share their records, although both have the topic `{}`; push to each of them. If they have shared records before, one of them has lost those",
+                        "without Kafka, `{}` and `{}` do not share their records, although both have the topic `{}`; push to each of them. If they shared records before, one of them has lost those",
                         other.name, source.name, source.topic
                     ));
                 }
@@ -72,7 +72,7 @@ impl LocalTopics {
                         .push(format!("gets the records stored under `{name}`, which may be from the topic `{other}`"));
                 }
             } else if former_holder == Some(id) {
-                differences.push(format!("loses the records that it has shared with `{name}`"));
+                differences.push(format!("loses the records that it shared with `{name}`"));
             } else if past_topics.contains(topic) {
                 differences
                     .push(format!("does not get the records stored under `{name}`, which may be from its topic"));
@@ -97,7 +97,7 @@ fn remedy(source: &SourcePlan, holder: &SourcePlan) -> String {
     if !source.has_table_log() {
         "if you need them as events, push them to it".to_owned()
     } else if holder.has_table_log() {
-        "afterwards push every row that it should have, even if that is still served, and delete the others. While most rows are missing, it is refused and shows no new pushes"
+        "afterwards push every row that it should have, even if the row is still served, and delete the others. While most rows are missing, it is refused and shows no new pushes"
             .to_owned()
     } else {
         format!("it reads the events of `{}`, so push only rows that are missing there too", holder.name)

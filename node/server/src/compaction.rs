@@ -48,7 +48,7 @@ impl CompactionTask {
         }
         let files = self.costs.unmerged_history_files();
         (files > 0).then(|| format!(
-            "the event history has about {files} files, and many files slow down training sets, erasures and backups; set history.compact_after, for example to 1d, to merge those of closed days"
+            "the event history has about {files} files, and many files slow down training sets, erasures and backups; set history.compact_after, for example to 1d, to merge the files of completed days"
         ))
     }
 

@@ -89,7 +89,7 @@ pub enum DataDirError {
     #[error("{path}: {error}; choose a folder with write permission")]
     Disk { path: String, error: io::Error },
     #[error(
-        "{0} is missing, but the folder has the state of an earlier start; restore the file from a backup, set --brokers if the node read from Kafka, or start a new cluster with another --data"
+        "{0} is missing, but the folder contains state from an earlier run; restore the file from a backup, set --brokers if the node read from Kafka, or start a new cluster with another --data"
     )]
     LostLog(String),
 }

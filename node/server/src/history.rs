@@ -66,7 +66,7 @@ pub enum EventHistoryError {
         earliest: Offset,
     },
     /// The outcome of a store request is unknown; a retry resolves it.
-    #[error("{0} does not answer; trying again")]
+    #[error("{0} is not responding; trying again")]
     UnknownOutcome(String),
     /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
@@ -77,6 +77,6 @@ pub enum EventHistoryError {
     /// The start of a partition cannot be recorded, or a merged file cannot be read.
     #[error(transparent)]
     Store(#[from] ClassifiedError),
-    #[error("events do not become Parquet: {0}")]
+    #[error("cannot encode events as Parquet: {0}")]
     Parquet(#[from] ParquetError),
 }

@@ -67,22 +67,22 @@ pub enum ReadError {
     )]
     Stale,
     /// The node is still in its initial replay, or a shard is restarting.
-    #[error("the node is still rebuilding its state from the log; try again, and see `featuregrid status` if it lasts")]
+    #[error("the node is still rebuilding its state from the log; try again, and see `featuregrid status` if this persists")]
     Rebuilding,
     /// No reachable node holds the key.
-    #[error("no node that holds the key answers; try again")]
+    #[error("no node that holds the key is responding; try again")]
     NoReplica,
     /// The definitions changed, so views and results are numbered differently.
     #[error("the definitions changed during the read; try again")]
     Redefined,
     /// The first load of a table has not ended, or the replica lacks it.
     #[error(
-        "table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`, which tells if its source is missing or refused, or its log is damaged"
+        "table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`, which shows whether its source is missing or refused, or its log is damaged"
     )]
     Loading { table: String, records: u64 },
     /// The node started without its brokers. Only the node that the client called returns this error.
     #[error(
-        "the node has started without the brokers at {brokers}, so its state may be older than what was served before; check the brokers, or accept that state with `max_staleness` or a high enough serve.outage_staleness"
+        "the node started without the brokers at {brokers}, so its state may be older than what was served before; check the brokers, or accept that state with `max_staleness` or a high enough serve.outage_staleness"
     )]
     NoLog { brokers: String },
     /// Admission control refused the read, or its ticket lacks memory. Sent to other nodes only from format level 4 on.

@@ -95,7 +95,7 @@ impl NodeServices {
     /// Fails in a drill, whose topics belong to production. The embedded log is a copy too.
     pub fn require_appendable(&self) -> Result<(), ClassifiedError> {
         if self.restores.is_drill() && self.kafka.is_some() {
-            return Err(ClassifiedError::refused("this node runs a drill, and writes nothing to Kafka"));
+            return Err(ClassifiedError::refused("this node is running a drill, so it does not write to Kafka"));
         }
         Ok(())
     }

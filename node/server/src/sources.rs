@@ -54,7 +54,7 @@ impl SourceCommands {
                 _ if !source.has_segments() => return Ok(id),
                 Some(derived) => format!("is derived, and stops and resumes with `{}`", derived.parent_name),
                 None => {
-                    "has a loader, which compares it with a new topic by itself; see `featuregrid tables`".to_owned()
+                    "has a loader, which compares it with a new topic automatically; see `featuregrid tables`".to_owned()
                 }
             };
             Err(ClassifiedError::invalid(format!("{} `{name}` {advice}", source.noun())))
@@ -77,7 +77,7 @@ impl SourceCommands {
         let absent = BTreeSet::from_iter(named.iter().filter(|(_, it)| it.past.is_pending).map(|(id, _)| *id));
         if absent.is_empty() {
             let advice = "remove it from the definitions first; see docs/operate/sources.md";
-            return Err(ClassifiedError::refused(format!("`{name}` is in the definitions in force; {advice}")));
+            return Err(ClassifiedError::refused(format!("`{name}` is still in the active definitions; {advice}")));
         }
 
         let is_concerned = |id: &SourceId| absent.contains(id) || absent.contains(&sources.root_source(*id));

@@ -160,7 +160,7 @@ impl UsageTracker {
             match reply {
                 Ok(record) => usage.record.merge(&record),
                 Err(_) => {
-                    usage.warnings.push(format!("node {name} does not answer, so its newest reads are not known"))
+                    usage.warnings.push(format!("node {name} is not responding, so its newest reads are not known"))
                 }
             }
         }
@@ -173,7 +173,7 @@ impl UsageTracker {
                 }
             }
             Err(why) => {
-                usage.warnings.push(format!("{why}, so the reads from before the start of the nodes are not known"));
+                usage.warnings.push(format!("{why}, so the reads from before the nodes started are not known"));
             }
         }
         usage
@@ -184,7 +184,7 @@ impl UsageTracker {
         match tokio::time::timeout(STORE_TIMEOUT, get_stored(&*self.services.objects, &ObjectKey::Usage)).await {
             Ok(Ok(stored)) => Ok(stored.unwrap_or_default()),
             Ok(Err(_)) => Err(format!("{} is damaged", ObjectKey::Usage)),
-            Err(_) => Err("the object store does not answer".to_owned()),
+            Err(_) => Err("the object store is not responding".to_owned()),
         }
     }
 
@@ -234,7 +234,7 @@ impl UsageTracker {
                 Ok(Some(record)) => record,
                 Ok(None) => UsageRecord::default(),
                 Err(error) => {
-                    tracing::warn!(%error, "the record of reads is damaged, and begins anew");
+                    tracing::warn!(%error, "the usage record is damaged, so a new one is started");
                     UsageRecord::default()
                 }
             };
@@ -244,7 +244,7 @@ impl UsageTracker {
         });
         match tokio::time::timeout(STORE_TIMEOUT, written).await {
             Ok(Ok(stored)) => *self.flushed.lock() = with_own(stored.unwrap_or_default()),
-            _ => tracing::debug!("the record of reads is stored later"),
+            _ => tracing::debug!("cannot store the usage record yet, will retry"),
         }
     }
 }

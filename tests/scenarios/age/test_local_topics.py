@@ -290,7 +290,7 @@ def test_table_that_cannot_read_the_last_version_of_a_compacted_row_is_refused(s
     refusal = "rejects the last record of at least 1 of them"
     assert refusal in apply(servers, node, t=numbers).stderr
     cells = texts | {"format": {"csv": {"columns": ["amount"]}}}
-    assert "whose key has another" in apply(servers, node, cells=cells).stderr
+    assert "whose key has a different" in apply(servers, node, cells=cells).stderr
     assert apply(servers, node, "--allow-gap", t=texts, first=numbers).returncode == 0
     assert refusal in apply(servers, node, t=texts, first=numbers, second=numbers).stderr
 

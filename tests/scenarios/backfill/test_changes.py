@@ -85,7 +85,7 @@ def test_renaming_a_view_names_the_features_that_become_partial(servers, kafka):
     node.command("snapshot", "wait")
     topic.delete_records(0.5)
     warning = node.command("apply", payments.file({"people": view(LONG)})).stderr
-    assert "`users:spend` is whole, and becomes partial as `people:spend`" in warning
+    assert "`users:spend` is complete, but becomes partial as `people:spend`" in warning
 
 
 def test_apply_that_joins_a_backfill_reports_no_pause(servers):

@@ -202,7 +202,7 @@ def test_mistaken_intervals_are_refused_or_named(servers):
     assert f"no events between {iso(payments.ago(7))} and" in skipped and "are not imported" in skipped
     cut, _ = day(payments, 5, payments.between(payments.ago(6), payments.ago(5))[:9])
     warnings = node.command("import", "payments", cut, *interval).stderr
-    assert "check that the export is whole" in warnings and f"and {interval[3]}; if the source had some" in warnings
+    assert "check that the export is complete" in warnings and f"and {interval[3]}; if the source had some" in warnings
 
 
 def test_plain_second_import_names_its_loss_and_asks_on_a_terminal(servers):
@@ -240,7 +240,7 @@ def test_short_export_is_flagged_if_it_drops_events_and_named_otherwise(servers)
     export = servers.write_lines("short.jsonl", payments.between(payments.ago(20)))
     command = ["import", "payments", export, "--until", iso(payments.as_of)]
     node, _ = start(servers, payments)
-    assert "`users:spend`, `users:payments`, `users:latest` are longer" in node.command(*command).stderr
+    assert "`users:spend`, `users:payments`, `users:latest` reach further back" in node.command(*command).stderr
     assert payments.partial(node, ["users"]) == set()
 
     node, file = start(servers, payments)
@@ -279,7 +279,7 @@ def test_event_that_arrives_after_its_import_is_stored_and_can_be_replayed(serve
     assert [it["reason"] for it in until("it is stored", lambda: node.json("dlq", "ls"))] == ["before_import"]
     assert payments.differing([node], file, events=payments.between(end=payments.ago(3))) == 0
 
-    assert "count twice" in node.command("dlq", "replay", "--reason", "before_import").stderr
+    assert "counted twice" in node.command("dlq", "replay", "--reason", "before_import").stderr
     for ago in (2, 1, 0):
         append(node, payments, ago)
     exported = payments.events
@@ -324,7 +324,7 @@ def test_importing_a_day_again_settles_the_events_that_arrived_after_it(servers)
     assert payments.differing([node], file) > 0
     assert append(node, payments, 0)["in_force"]
     assert "also replace 1 events" in node.command("import", "payments", again, *interval).stderr
-    assert "1 records are left out" in node.command("dlq", "replay").stderr
+    assert "1 records were skipped" in node.command("dlq", "replay").stderr
     assert payments.differing([node], file) == 0
     assert node.json("import", "payments", again, *interval)[-1]["in_force"]
 

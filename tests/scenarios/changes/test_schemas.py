@@ -22,6 +22,6 @@ def test_override_of_a_used_schema_is_refused_also_from_now(servers):
     node.command("tables", "sync", "s")
 
     changed = servers.write("new.yaml", orders({"avro": {"schemas": {"1": json.dumps(swapped)}}}))
-    for flags, cause in (([], "its rows were read with another schema 1"), (["--from-now"], "needs all its rows")):
+    for flags, cause in (([], "its rows were read with a different schema 1"), (["--from-now"], "needs all its rows")):
         done = node.command("apply", changed, *flags, *WAIT, input="", check=False)
         assert done.returncode == 1 and cause in done.stderr

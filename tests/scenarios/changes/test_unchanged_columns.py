@@ -192,7 +192,7 @@ def test_unknown_join_key_flags_the_whole_view_until_a_snapshot_is_confirmed(ser
     assert flags_of(node, "sold", "via=app") == {"all": INEXACT}
     for command in (["tables"], ["erase", "via=app", "--dry-run"]):
         assert "orders --complete" in node.command(*command, "-o", "json").stdout, command
-    assert "belong to no key" in node.command("erase", "verify", "via=other", "-o", "json").stdout
+    assert "do not belong to any key" in node.command("erase", "verify", "via=other", "-o", "json").stdout
 
     push(node, order("c1", columns))
     assert "--complete" not in node.command("tables", "sync", "orders", "--complete", "-o", "json").stdout

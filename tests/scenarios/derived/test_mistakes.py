@@ -88,7 +88,7 @@ def test_renamed_table_without_a_past_needs_consent(servers):
     shop.send([shop.payment(merchant_id="m1")])
     renamed = text.replace('"merchants"', '"shops"')
     done = node.command("apply", servers.write("renamed.yaml", renamed), check=False)
-    assert done.returncode == 1 and "would lose the rows that they have looked up" in done.stderr, done.stderr
+    assert done.returncode == 1 and "would lose the rows that they looked up" in done.stderr, done.stderr
     shop.apply(renamed, "--allow-gap")
     assert shop.served() == shop.expected()
 

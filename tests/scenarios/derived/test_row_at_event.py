@@ -242,7 +242,7 @@ def test_refill_replaces_a_repair_of_the_same_source(shop):
     shop.sync("prices")
     # This payment holds up its repair.
     shop.payments.produce([payment(now() + 4 * MINUTE, timestamp=now())])
-    until("the repair has begun", lambda: "a repair replaces" in node.log())
+    until("the repair has begun", lambda: "a repair is replacing" in node.log())
     node.command("apply", shop.file, "--refill", "enriched", "--detach")
     until("the refill has replaced it", lambda: "another change has replaced it" in node.log())
 
@@ -255,7 +255,7 @@ def test_row_that_does_not_count_from_its_timestamp_gives_a_warning_if_it_is_loo
     shop.prices.produce([price("tea", 2, now() + shift)])
     assert shop.sync("prices")["warnings"] == []
     shop.apply(PRICES, PRICED)
-    assert "counts from its arrival" in shop.warnings("prices")
+    assert "takes effect at its arrival time" in shop.warnings("prices")
 
 
 def publish(topic, record, in_transaction):

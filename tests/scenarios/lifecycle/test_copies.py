@@ -79,9 +79,9 @@ def test_copy_is_refreshed_continued_and_never_replaces_another_store(servers):
     source, target = shop.store, servers.path("copy")
     first = copy(url(source), url(target))
     assert first["damaged"] == 0 and first["objects"] == len(objects(target)) - 1
-    assert "inside each other" in refusal(source, source / "backup")
-    assert "has no cluster" in refusal(servers.path("nothing"), servers.path("copy"))
-    assert "is no copy that this command has made" in refusal(target, source)
+    assert "overlap; choose a separate" in refusal(source, source / "backup")
+    assert "does not contain a cluster" in refusal(servers.path("nothing"), servers.path("copy"))
+    assert "is not a copy made by this command" in refusal(target, source)
     assert "another cluster" in refusal(StoredShop(servers).store, target)
 
     shop.import_past()

@@ -308,7 +308,7 @@ def test_push_warns_of_each_view_that_leaves_out_its_event(servers):
     features = view({"n": counting("amount / items > 1")})
     features["feature_views"]["w"] = features["feature_views"]["v"] | {"where": "amount / items > 2"}
     warnings = Shop(servers, definitions(features)).push("--features", "w", items=0).stderr
-    assert "of `v` leaves out the event" in warnings and "of `w` leaves out the event" in warnings
+    assert "of `v` skips the event" in warnings and "of `w` skips the event" in warnings
 
 
 def test_push_warns_of_a_derived_source_only_for_a_null_key(servers):

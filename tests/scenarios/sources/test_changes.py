@@ -22,12 +22,12 @@ def test_plan_warns_of_a_source_that_can_use_no_record(servers, kafka):
         done = node.command("plan", shop.changed(added))
         return done.stdout + done.stderr
 
-    assert "can use none" not in warnings(event_timestamp="time")
+    assert "cannot use any" not in warnings(event_timestamp="time")
     send(logins)
-    assert "none of the 20 newest records" in (found := warnings(event_timestamp="time")) and "`time`" in found
+    assert "any of the 20 newest records" in (found := warnings(event_timestamp="time")) and "`time`" in found
     assert "join keys" in warnings(fields={"user": "name"})
     logins.produce(["not JSON"])
-    assert "can use none" not in warnings()
+    assert "cannot use any" not in warnings()
 
 
 def test_team_renames_its_source_of_changing_rows(servers, kafka):

@@ -312,7 +312,7 @@ def test_other_topic_has_a_gap_that_later_replacements_keep(servers, kafka):
     resume(node, "clicks")
 
     done = replace(shop, node, "--allow-gap", *WAIT, change=change)
-    assert "only the events of topic `taps`" in done.stderr
+    assert "only the events from topic `taps`" in done.stderr
     assert read(node, "clicked") == 1 and is_partial(node, "clicked")
     replace(shop, node, *WAIT, change=change)
     assert read(node, "clicked") == 1 and is_partial(node, "clicked")

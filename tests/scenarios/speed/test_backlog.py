@@ -43,7 +43,7 @@ def test_starting_node_names_the_sink_that_holds_its_backlog(servers, kafka):
     definitions = servers.write("backlog.yaml", DEFINITIONS.format(topic=source.name, more="") + sinks)
     node = servers.node("--definitions", definitions, "--brokers", kafka.address, "--ranges", 2)
 
-    until("the sink is named", lambda: "sink `out` to pass through the backlog" in node.http("/readyz")[1])
+    until("the sink is named", lambda: "sink `out` to process the backlog" in node.http("/readyz")[1])
     Topic(kafka, name=topic)
     node.ready()
     until("the obstacle has ended", lambda: not obstacles(node, "sink"))

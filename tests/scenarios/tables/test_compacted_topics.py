@@ -103,7 +103,7 @@ def test_rows_that_retention_has_removed_stay(servers, request):
     shop.profiles.delete_records(1 / 3)
     lost = len(users) - len(shop.profiles.records())
     [summary] = node.json("tables", "sync", "profiles", "--compare", *WAIT)[0]["tables"]
-    assert lost > 990 and f"{lost} rows that it lacks stay" in summary["warnings"][0]
+    assert lost > 990 and f"{lost} rows that are missing from it are kept" in summary["warnings"][0]
     assert column(node, "profiles:country", "user_id", users) == ["DE"] * len(users)
     shop.sync("profiles", flags=["--accept"])
     assert column(node, "profiles:country", "user_id", users).count("NOT_FOUND") == lost

@@ -41,7 +41,7 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
             () = work => {}
             later = plans.wait_for(ControlIndex(plan.index.0 + 1)) => {
                 if later.latest().plan.backfills.has_switched(plan.index) {
-                    tracing::info!(index = %plan.index, "the backfill is complete; the new definitions answer");
+                    tracing::info!(index = %plan.index, "the backfill is complete; the new definitions are being served");
                     crash::at(CrashPoint::AfterSwitch);
                 }
             }
@@ -74,7 +74,7 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
             }
             why = lost_source(services, backfill) => why,
         };
-        tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions stay as they are");
+        tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions are unchanged");
         // Each call proposes the failure and then pauses. The entry that ends the backfill also ends this loop.
         loop {
             backfills.fail(backfill, why.as_str().into()).await;

@@ -61,7 +61,7 @@ async fn refuse_second_cluster(members: &ClusterMembers, store: &dyn ObjectStore
                 "a cluster in {}, which is empty, while the seed {address} serves one from {other}",
                 store.location()
             ),
-            "correct store.url; for a second cluster, set other seeds; to begin anew, stop all nodes first",
+            "correct store.url; for a second cluster, set other seeds; to start over, stop all nodes first",
         );
         tokio::time::sleep(LISTING_INTERVAL).await;
     }

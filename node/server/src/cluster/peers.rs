@@ -83,7 +83,7 @@ pub enum PeerError {
     #[error("listening for other nodes on {0}: {1}; choose another --gossip")]
     Listen(String, std::io::Error),
     /// The address to advertise cannot be determined.
-    #[error("{0} means all addresses of this machine; set --advertise to the one at which other nodes reach it")]
+    #[error("{0} means all addresses of this machine; set --advertise to the address that other nodes use to reach it")]
     NoAddress(SocketAddr),
 }
 

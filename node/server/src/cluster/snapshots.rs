@@ -62,7 +62,7 @@ enum SnapshotAttemptError {
     ShardRestarting,
     #[error("not enough memory for compression: {0}")]
     Encode(std::io::Error),
-    #[error("its state has {0} bytes, but an object can have at most {PART_BYTES_MAX}; run `featuregrid ranges split`")]
+    #[error("its state is {0} bytes, but an object can hold at most {PART_BYTES_MAX}; run `featuregrid ranges split`")]
     TooLarge(usize),
     #[error(transparent)]
     Durable(#[from] SnapshotCommitError),
@@ -294,7 +294,7 @@ impl SnapshotContext {
 
         self.durability.failed.fetch_add(1, Ordering::Relaxed);
         if error.is_expected() {
-            tracing::debug!(%range, %error, "the snapshot of a range is repeated");
+            tracing::debug!(%range, %error, "retrying the snapshot of a range");
         } else if now - *last_warning >= WARN_INTERVAL {
             *last_warning = now;
             tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
@@ -309,7 +309,7 @@ impl SnapshotContext {
         if is_overdue && !was_overdue {
             tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
         } else if was_overdue && !is_overdue {
-            tracing::info!("snapshots are written again");
+            tracing::info!("snapshots are being written again");
         }
     }
 
@@ -330,7 +330,7 @@ impl SnapshotContext {
         if let SnapshotCommitError::Refused(CommitError::Behind { range, partition, .. }) = error
             && self.progress.is_blocked(*partition)
         {
-            tracing::info!(%range, %partition, "the replica cannot reach its snapshot, and is restored from it");
+            tracing::info!(%range, %partition, "the replica cannot catch up with its snapshot, so it is being restored from that snapshot");
             let ranges = RangeSet::from_iter([*range]);
             self.ownership.report(ReplicaEvent::ShardLost(ranges.clone()));
             self.ownership.report(ReplicaEvent::ShardBack(ranges));

@@ -106,7 +106,7 @@ impl DerivedSources {
                     continue;
                 }
 
-                tracing::error!(source = name, %error, "the fill has failed; the definitions stay as they are");
+                tracing::error!(source = name, %error, "the fill has failed; the definitions are unchanged");
                 // Repeat until the entry that ends the backfill is activated, at which point `run_fills` drops this
                 // future.
                 loop {
@@ -177,7 +177,7 @@ impl RunningFill<'_> {
 
     async fn await_time(&self, time: Timestamp) {
         while clock::wall() <= time {
-            self.show(&format!("their `wait`, or events that are dated ahead, until {time}"));
+            self.show(&format!("their `wait`, or events that are dated in the future, until {time}"));
             clock::next_tick(CHECK_INTERVAL).await;
         }
     }

@@ -109,7 +109,7 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, cancellation: &Thread
             // Steps also fail while a derived source that this one looks up is behind, so allow for its normal lag.
             Err(error) if last_success.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
                 thread.must_reload_files = true;
-                let help = "no event is lost meanwhile; see `featuregrid tables`";
+                let help = "no events are lost in the meantime; see `featuregrid tables`";
                 obstacle.report(format!("the lookups of `{}`: {error}", thread.name), help);
                 // The thread retries after every kind of error, so its published state is always `waiting`.
                 let status = LoadError::Waiting(error.to_string());

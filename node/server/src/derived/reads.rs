@@ -160,7 +160,7 @@ fn awaited_ends(
 
 fn unknown_ends() -> ClassifiedError {
     ClassifiedError::unavailable(
-        "the ends of the topics are unknown; check the brokers, and the obstacles in `featuregrid status`",
+        "the end offsets of the topics are unknown; check the brokers, and the obstacles in `featuregrid status`",
     )
 }
 

@@ -87,11 +87,11 @@ impl RepairTask<'_> {
         let (end, failure) = match self.repair(served, &selected).await {
             Ok(()) => (RepairEnd::Switched, None),
             Err(RepairError { end, error }) if error.is_permanent() => {
-                tracing::warn!(sources = ?names(served, &selected), %error, "approximate lookups stay, with their flags");
+                tracing::warn!(sources = ?names(served, &selected), %error, "the repair failed, so approximate lookups remain and are still flagged");
                 (end, Some(error.to_string()))
             }
             Err(RepairError { end, error }) => {
-                tracing::info!(sources = ?names(served, &selected), %error, "the repair is tried again");
+                tracing::info!(sources = ?names(served, &selected), %error, "the repair will be retried");
                 (end, None)
             }
         };
@@ -167,7 +167,7 @@ impl RepairTask<'_> {
             })?;
         let index = begun.index;
         self.schedule.budget.note_own(index);
-        tracing::info!(sources = ?names(served, selected), %index, "a repair replaces approximate lookups");
+        tracing::info!(sources = ?names(served, selected), %index, "a repair is replacing approximate lookups");
 
         // The next entry in the control log ends the backfill.
         let history = services.plans.wait_for(ControlIndex(index.0 + 1)).await;

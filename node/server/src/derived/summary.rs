@@ -120,7 +120,7 @@ impl DerivedSources {
                         warnings.extend(index.warnings);
                     }
                     Ok(Err(error)) => warnings.push(error.to_string()),
-                    Err(_) => warnings.push("the last fill is unknown, because the store does not answer".to_owned()),
+                    Err(_) => warnings.push("the last fill is unknown, because the store is not responding".to_owned()),
                 }
             }
         }
@@ -140,7 +140,7 @@ fn add_statuses(summary: &mut v1::TableSummary, statuses: &[(String, LoaderStatu
             // The repair has failed or must wait, so it is no longer shown as about to complete a change.
             Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
                 derived.completes_change = false;
-                warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));
+                warnings.push(format!("approximate lookups remain until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));
             }
             // A loader is blocked. Only the first reason is shown.
             Some(Err(LoadError::Waiting(why))) if reason.is_empty() => {

@@ -150,7 +150,7 @@ async fn attempt(
 }
 
 fn other_change() -> ClassifiedError {
-    ClassifiedError::aborted("the cluster is making another change; try again when that has ended")
+    ClassifiedError::aborted("the cluster is making another change; try again when it has finished")
 }
 
 /// Waits until the offsets of the next activation cannot be below `ends`.

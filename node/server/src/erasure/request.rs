@@ -87,7 +87,7 @@ impl ErasureService {
         let warning = |rows: &ViewPlan| {
             let source = plan.source_of(rows);
             format!(
-                "{} `{}` has rows whose key has changed, and their earlier versions belong to the old key; if an erased key is the primary key of such a row, and had another value before, erase that key too",
+                "{} `{}` has rows whose key has changed, and their earlier versions belong to the old key; if an erased key is the primary key of such a row, and previously had a different value, erase that key too",
                 source.noun(),
                 source.name
             )

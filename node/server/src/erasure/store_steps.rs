@@ -158,7 +158,7 @@ impl ObjectSteps {
         }
         // A node that does not know the erasure yet could write its entities again.
         if !erasures.is_passed(index).await {
-            return Some("waiting for all live nodes to pass the erasure".to_owned());
+            return Some("waiting for all live nodes to apply the erasure".to_owned());
         }
         let error = erasures.sinks.erase_in_redis(self.archived, index).await.err()?;
         Some(format!("{error:#}; repair the connection, or remove its sinks"))
@@ -172,7 +172,7 @@ impl ObjectSteps {
         let now = clock::monotonic();
         match outcome {
             RewriteOutcome::Complete => {
-                tracing::info!(%index, "the erased records have left the objects");
+                tracing::info!(%index, "the erased records have been removed from the stored objects");
                 self.rewritten = index;
                 self.failures.clear();
             }
@@ -189,7 +189,7 @@ impl ObjectSteps {
                 records::change(services, ObjectKey::ErasureProgress, drop_checkpoint).await;
             }
             RewriteOutcome::Interrupted(error) => {
-                tracing::warn!(%index, error, "the erasure of records from objects was interrupted; it resumes later");
+                tracing::warn!(%index, error, "the erasure of records from objects was interrupted; it will resume later");
                 // Resuming repeats little, so the pause does not grow.
                 self.passes = ErasureRetries::default();
                 self.passes.note(index, /* began */ now, now);

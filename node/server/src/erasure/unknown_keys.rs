@@ -35,7 +35,7 @@ pub(super) async fn warnings(
             && unknown > 0
         {
             let name = &group[0].join_key;
-            let advice = "check the spelling; a computed key takes its computed value";
+            let advice = "check the spelling; for a computed key, specify the computed value";
             warnings.push(format!("no entity was found for {unknown} of the values of `{name}`; {advice}"));
         }
     }

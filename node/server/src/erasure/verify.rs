@@ -54,7 +54,7 @@ impl ErasureService {
         let plan = self.services.plans.latest();
         for source in all.keyless_sources.iter().filter_map(|source| plan.source(*source)) {
             warnings.push(format!(
-                "source `{}` has stored updates from which Debezium has left out the join key; they belong to no key, so no erasure removes them",
+                "source `{}` has stored updates from which Debezium omitted the join key; they do not belong to any key, so no erasure removes them",
                 source.name
             ));
         }

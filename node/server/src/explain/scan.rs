@@ -172,7 +172,7 @@ impl StretchReader<'_> {
             retained = bounds()?;
         }
         if end > retained.end {
-            let why = format!("{name} ends at offset {}, before the offset {end} of the value", retained.end);
+            let why = format!("{name} ends at offset {}, before the offset {end} that the value was computed at", retained.end);
             return Err(PastError::Unreadable(why));
         }
 
@@ -209,7 +209,7 @@ impl StretchReader<'_> {
             self.report.gap = Some(match is_cut_by_limit {
                 true => limit_reason(self.bounds),
                 false => format!(
-                    "the offsets {} to {} in {name} are deleted from the log, and are not in the event history",
+                    "the offsets {} to {} in {name} were deleted from the log, and are not in the event history",
                     cursors.start.next,
                     start - 1
                 ),

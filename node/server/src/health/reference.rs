@@ -89,7 +89,7 @@ pub fn profile(
     let profiles: BTreeMap<_, _> = found
         .map(|feature| ((feature.view.to_owned(), feature.name.to_owned()), (feature.measure, feature.profile)))
         .collect();
-    ensure!(!profiles.is_empty(), "{file} has no column of a feature; use the output of `featuregrid training-set`");
+    ensure!(!profiles.is_empty(), "{file} has no feature columns; use the output of `featuregrid training-set`");
     let file_name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
     Ok(ReferenceProfiles { file: file_name, rows, stored: clock::wall(), features: profiles })
 }
@@ -143,7 +143,7 @@ impl ReferenceBuilder<'_> {
             if let Some(other) = found.iter().find(|other| other.value == value) {
                 let other = self.features[other.feature].view;
                 bail!(
-                    "column `{}` may be of `{other}` or of `{}`; select the views with --view",
+                    "column `{}` could belong to `{other}` or `{}`; select the views with --view",
                     columns[value],
                     known.view
                 );
@@ -228,7 +228,7 @@ impl KnownFeature<'_> {
             let found: String = value.into_text().chars().take(40).collect();
             let wanted = if self.measure == ProfileMeasure::Length { "list" } else { self.measure.name() };
             format!(
-                "`{}` is no {wanted}, as `{}:{}` needs; correct the cell, or leave it empty",
+                "`{}` is not a valid {wanted}, which `{}:{}` requires; correct the cell, or leave it empty",
                 escaped(&found),
                 self.view,
                 self.name

@@ -98,12 +98,12 @@ impl HealthMonitor {
 
         if !self.is_stored() {
             report.warnings.push(
-                "this is only what one node has served since its start; for all nodes, run `featuregrid upgrade`"
+                "this covers only what one node has served since it started; for all nodes, run `featuregrid upgrade`"
                     .to_owned(),
             );
         } else if !is_recent {
             report.warnings.push(
-                "the object store does not answer in time, so recent reads of other nodes may be missing".to_owned(),
+                "the object store did not respond in time, so recent reads on other nodes may be missing".to_owned(),
             );
         }
         report
@@ -157,7 +157,7 @@ impl HealthMonitor {
         let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
         for (advice, coarse_features) in coarse {
             warnings.push(format!(
-                "drift of {} may go unnoticed, because profiles from before format level 4 have only 16 buckets of texts and the length of vectors; {advice}",
+                "drift of {} may go unnoticed, because profiles from before format level 4 have only 16 buckets for strings and only the length of vectors; {advice}",
                 names::listed(coarse_features.iter())
             ));
         }

@@ -39,7 +39,7 @@ impl SampleRate {
             ("off", _) => Ok(Self::Off),
             ("all", _) => Ok(Self::All),
             (_, Some(rows @ 1..)) => Ok(Self::PerSecond(rows)),
-            _ => Err(format!("`{text}` is not a rate; write, for example, 100/s, or all, or off")),
+            _ => Err(format!("`{text}` is not a rate; use a value such as 100/s, all or off")),
         }
     }
 }

@@ -19,7 +19,7 @@ use futures_util::future::try_join_all;
 use super::HealthMonitor;
 use super::reference::TOO_LARGE;
 
-pub(super) const PROFILES_TOO_LARGE: &str = "the health profiles of an hour exceed 4 MiB, so a node does not store them, and the reports of other nodes lack its reads; read fewer features, or ask each node";
+pub(super) const PROFILES_TOO_LARGE: &str = "the health profiles of an hour exceed 4 MiB, so a node does not store them, and the reports of other nodes lack its reads; read fewer features, or query each node";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a node retains profiles that are not stored. Drift is measured against the previous day by default.
 const HOURS_IN_MEMORY: u32 = 25;
@@ -90,7 +90,7 @@ impl HealthMonitor {
                         *is_changed = *current != profiles;
                     }
                 }
-                Err(error) => tracing::debug!(%error, "the health profiles are stored later"),
+                Err(error) => tracing::debug!(%error, "cannot store the health profiles yet, will retry"),
             }
         }
     }
@@ -180,13 +180,13 @@ impl HealthMonitor {
     async fn get<T: ProfileRecord>(&self, key: &ObjectKey) -> Result<Option<T>, ClassifiedError> {
         let decoded = try_get(&*self.objects, key, None).await?.map(|object| T::decode(&object.bytes));
         if let Some(Err(error)) = &decoded {
-            tracing::warn!(%key, %error, "feature health ignores an object");
+            tracing::warn!(%key, %error, "feature health is ignoring an object");
         }
         Ok(decoded.and_then(Result::ok))
     }
 
     async fn delete(&self, key: ObjectKey) -> Result<(), ClassifiedError> {
-        let outage = || ClassifiedError::unavailable(format!("{} does not answer", self.objects.location()));
+        let outage = || ClassifiedError::unavailable(format!("{} is not responding", self.objects.location()));
         try_delete(&*self.objects, &key).await.then_some(()).ok_or_else(outage)
     }
 

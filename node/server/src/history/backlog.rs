@@ -25,6 +25,6 @@ pub(crate) async fn record_backlog(store: &dyn ObjectStore, plan: &Plan, progres
     if !backlog.sources.is_empty()
         && let Err(error) = get_or_create(store, ObjectKey::FirstBacklog, &backlog).await
     {
-        tracing::warn!(%error, "training sets will know the events that the topics already have only from now on");
+        tracing::warn!(%error, "training sets will treat the events that are already in the topics as known only from now on");
     }
 }

@@ -25,12 +25,12 @@ pub enum DeadLetterError {
     #[error("dead letters in {path}: {error}; check disk space and permissions")]
     File { path: String, error: redb::Error },
     #[error(
-        "{path} is damaged ({error}); restore it from a backup, or delete it: that loses its dead letters and which of them were replayed, and changes no feature"
+        "{path} is damaged ({error}); restore it from a backup, or delete it: that loses its dead letters and their replay status, but does not change any feature"
     )]
     Damaged { path: String, error: redb::Error },
     #[error("dead letters: {0}")]
     Topic(#[from] LogError),
-    #[error("cannot tell whether a dead letter is erased: {0}")]
+    #[error("cannot tell whether a dead letter has been erased: {0}")]
     Schema(ClassifiedError),
     #[error("cannot tell or record which dead letters were replayed: {0}")]
     Marks(ClassifiedError),

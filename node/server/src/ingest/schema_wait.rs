@@ -71,11 +71,11 @@ impl SchemaWait {
 
 fn help(NeededSchema { id, .. }: &NeededSchema, delay: Option<&LookupDelay>) -> String {
     let check = match delay {
-        Some(LookupDelay::Level(_)) => "that all nodes run this release, and upgrade",
+        Some(LookupDelay::Level(_)) => "that all nodes run this release, and run the upgrade",
         Some(LookupDelay::Store | LookupDelay::Damaged(_)) => "the object store",
         _ => "the registry and schema_registry.url",
     };
     format!(
-        "check {check}; or apply `schemas: {{ {id}: SCHEMA }}` in the source's format, with `none` for a record that is garbage"
+        "check {check}; or apply `schemas: {{ {id}: SCHEMA }}` in the source's format, with `none` for a record that is corrupt"
     )
 }

@@ -68,7 +68,7 @@ pub(crate) fn skipped_records(plans: &PlanRegistry, progress: &IngestProgress) -
                 let name = &source.name;
                 let number = partition.number();
                 warnings.push(format!(
-                    "values of source `{name}` can lack events without a flag, because Kafka deleted the first {skipped} records of the added partition {number} before a node found it; to flag them, run {upgrade}`featuregrid apply FILE --replace {name} --allow-gap`"
+                    "values of source `{name}` may be missing events without being flagged, because Kafka deleted the first {skipped} records of the added partition {number} before a node found it; to flag them, run {upgrade}`featuregrid apply FILE --replace {name} --allow-gap`"
                 ));
             }
         }

@@ -753,7 +753,7 @@ impl PartitionState {
 }
 
 fn warn_of_undated(partition: PartitionId, offset: Offset) {
-    let advice = "let the producer set timestamps, or set `undated: reject` for the source";
+    let advice = "make the producer set timestamps, or set `undated: reject` for the source";
     tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
 }
 

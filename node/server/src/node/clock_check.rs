@@ -31,7 +31,7 @@ const HELP: &str = "synchronize the clock with NTP; if all nodes report this, th
 
 /// How far the node's clock is ahead.
 #[derive(Clone, Copy, Debug, Error)]
-#[error("the clock of this node is {} the object store and other nodes; ask another node, and synchronize the clock with NTP", describe(*.0))]
+#[error("the clock of this node is {} the object store and other nodes; use another node, and synchronize the clock with NTP", describe(*.0))]
 pub struct WrongClock(Span);
 
 impl From<WrongClock> for tonic::Status {

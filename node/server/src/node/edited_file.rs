@@ -41,7 +41,7 @@ pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, rec
     });
 
     if have_brokers_answered && tokio::time::timeout(START_DELAY_MAX, task.ended()).await.is_err() {
-        tracing::info!("the earlier definitions answer until the backfill is complete; see `featuregrid status`");
+        tracing::info!("the previous definitions are served until the backfill is complete; see `featuregrid status`");
     }
     task
 }
@@ -55,7 +55,7 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
 
     if edit.must_wait(&served) {
         let awaited = if served.imports().running_import().is_some() { "import" } else { "backfill" };
-        tracing::info!(file = files.name(), "the changed definitions wait for the running {awaited}");
+        tracing::info!(file = files.name(), "the changed definitions are waiting for the running {awaited}");
         served = Arc::clone(&plans.wait_for(ControlIndex(served.index.0 + 1)).await.latest().plan);
     }
 
@@ -156,7 +156,7 @@ impl PendingEdit<'_> {
                 index = latest.index.0,
                 reason = %error,
                 advice = apply_advice(self.files),
-                "the cluster has other definitions than this file; this node uses those of the cluster"
+                "the cluster has definitions that differ from this file; this node uses those of the cluster"
             );
         }
         None

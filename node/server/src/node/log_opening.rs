@@ -214,7 +214,7 @@ impl LogOpening {
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
         obstacle.report(
             format!("the brokers at {}, without which this node has only its snapshots", kafka.brokers()),
-            "check the brokers; meanwhile, reads need `max_staleness` or serve.outage_staleness",
+            "check the brokers; until then, reads need `max_staleness` or serve.outage_staleness",
         );
 
         let plan = self.plans.latest();

@@ -20,7 +20,7 @@ impl ChangePlanner {
             if let Some(until) = head.cursor.expired_until {
                 let name = &after.name;
                 planned.losses.push(format!(
-                    "table `{name}` has never loaded some rows that expired by {until}, and this change makes them valid for longer. If their files are gone, reads and training sets get an older row or NOT_FOUND instead; restore the files, and run `featuregrid tables sync {name} --prune`"
+                    "table `{name}` has never loaded some rows that expired by {until}, and this change extends their validity. If their files are gone, reads and training sets get an older row or NOT_FOUND instead; restore the files, and run `featuregrid tables sync {name} --prune`"
                 ));
             }
         }

@@ -194,7 +194,7 @@ impl ImportDraft<'_> {
             && self.source.rows_have_own_times()
         {
             return Err(ClassifiedError::refused(format!(
-                "the records of `{}` have events of several times, so only whole intervals can be replaced, such as that until {}; `featuregrid status` lists them",
+                "the records of `{}` contain events with different timestamps, so only whole intervals can be replaced, such as the one ending at {}; `featuregrid status` lists them",
                 self.source.name, interval.until
             )));
         }
@@ -209,7 +209,7 @@ impl ImportDraft<'_> {
         let ImportProposal { oldest, newest, .. } = self.proposal;
         let begin = earlier.oldest.map_or_else(|| "the beginning".to_owned(), |time| time.to_string());
         let mut loss = format!(
-            "this import replaces the earlier one of `{}`, with its {} rows from {begin} to {}",
+            "this import replaces the earlier one of `{}`, which has {} rows from {begin} to {}",
             self.source.name,
             earlier.rows(),
             earlier.newest()
@@ -221,7 +221,7 @@ impl ImportDraft<'_> {
         if let Some(cut) = self.cut_unless_damaged(newest + Span::TICK).await?.filter(|cut| cut.row < earlier.rows()) {
             loss += &format!("; the {} rows after {newest}, where the files end, are lost", earlier.rows() - cut.row);
         }
-        Ok(Some(loss + "; to keep the other times, use --append or --from"))
+        Ok(Some(loss + "; to keep the other time ranges, use --append or --from"))
     }
 
     /// Warns about features whose windows reach back before the imported events.
@@ -249,7 +249,7 @@ impl ImportDraft<'_> {
         let names = names.join(", ");
         Some(match missing_before {
             Timestamp::MIN => format!(
-                "the files begin at {oldest}, and the windows of {names} are longer; if `{}` had earlier events, their values are too low, so export those too; otherwise add --complete",
+                "the files begin at {oldest}, and the windows of {names} reach further back; if `{}` had earlier events, the feature values are too low, so export those events too; otherwise add --complete",
                 self.source.name
             ),
             _ => format!(
@@ -263,11 +263,11 @@ impl ImportDraft<'_> {
     fn lacking_warning(&self) -> Option<String> {
         let LackingEvents { oldest, newest } = self.proposal.lacking?;
         let (from, advice) = match oldest {
-            Timestamp::MIN => (String::new(), "import that time from other files with --from and --complete"),
-            _ => (format!("from {oldest} "), "set --until before it, or import that time from other files with --from"),
+            Timestamp::MIN => (String::new(), "import that time range from other files with --from and --complete"),
+            _ => (format!("from {oldest} "), "set --until to a time before the gap, or import that time range from other files with --from"),
         };
         Some(format!(
-            "the files are an event history that lacks events {from}up to {newest}, so windows that reach these have partial coverage; to close the gap, {advice}"
+            "the files are an event history that lacks events {from}up to {newest}, so windows that overlap the gap have partial coverage; to close it, {advice}"
         ))
     }
 
@@ -281,7 +281,7 @@ impl ImportDraft<'_> {
             topic_has_events && (self.proposal.replaces_all() || moves_seam) && until + lateness > newest_in_files;
 
         may_lack_delayed_events.then(|| format!(
-            "the files end at {newest_in_files}, and allowed_lateness is {lateness}, so they may lack delayed events from before --until; such events of the topic do not count; export files that reach {lateness} beyond --until"
+            "the files end at {newest_in_files}, and allowed_lateness is {lateness}, so they may lack delayed events from before --until; any such events in the topic are ignored; export files that extend {lateness} beyond --until"
         ))
     }
 
@@ -289,7 +289,7 @@ impl ImportDraft<'_> {
     fn shrinking_warning(&self, replaced_rows: u64) -> Option<String> {
         let ImportProposal { from, until, rows, .. } = self.proposal;
         (!self.proposal.replaces_all() && rows * 2 < replaced_rows).then(|| {
-            format!("{rows} rows replace the {replaced_rows} from {from} to {until}; check that the export is whole")
+            format!("{rows} rows replace the {replaced_rows} from {from} to {until}; check that the export is complete")
         })
     }
 }

@@ -126,10 +126,10 @@ impl LocalChange<'_> {
             }
 
             let cause = if self.has_unprotected_key(table) {
-                "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has another path, type, format, `reading` or `nulls`".to_owned()
+                "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has a different path, type, format, `reading` or `nulls`".to_owned()
             } else if let rows @ 1.. = self.count_rejected_rows(table)? {
                 format!(
-                    "it rejects the last record of at least {rows} of them, and --log-keep may have deleted the earlier ones"
+                    "it rejects the last record of at least {rows} rows, and --log-keep may have deleted the earlier ones"
                 )
             } else {
                 continue;

@@ -34,12 +34,12 @@ impl ChangePlanner {
                 if earlier.has_ended() {
                     let folder = earlier.stored_name();
                     planned.warnings.push(format!(
-                        "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed one; to keep those events, import them again, for example from history/source={folder}"
+                        "`{name}` is a new source, and neither its views nor training sets will use the imports or the history of the removed source; to keep those events, import them again, for example from history/source={folder}"
                     ));
                 }
                 if !planned.served.erasures.is_empty() && earlier.bound_topic() != source.topic {
                     planned.warnings.push(format!(
-                        "earlier erasures apply to the new topic of `{name}` by its timestamps, and miss records that are dated after them; check with `featuregrid erase verify`"
+                        "earlier erasures apply to the new topic of `{name}` based on its timestamps, and miss records that are dated after them; check with `featuregrid erase verify`"
                     ));
                 }
             }
@@ -115,7 +115,7 @@ fn warning(source: &SourcePlan, refusals: &Refusals) -> Option<String> {
         }
     };
     Some(format!(
-        "source `{}` can use none of the {tried} newest records of topic `{}`, which would be dead letters (`{}`); {advice}",
+        "source `{}` cannot use any of the {tried} newest records of topic `{}`, which would be dead letters (`{}`); {advice}",
         source.name,
         source.topic,
         reason.name()

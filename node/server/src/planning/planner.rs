@@ -162,7 +162,7 @@ impl ChangePlanner {
             Err(error) => return Err(error),
         }
         planned.warnings.extend(corrected.iter().map(|view| format!(
-            "`{view}` may now accept events that it rejected; only its new features get them, also after `dlq replay`, because the past is too short to compute the others again; `--rebuild {view} --allow-gap` does that anyway"
+            "`{view}` may now accept events that it previously rejected; only its new features include them, even after `dlq replay`, because there is not enough history to recompute the others; `--rebuild {view} --allow-gap` recomputes them anyway"
         )));
         Ok(planned)
     }
@@ -195,7 +195,7 @@ impl ChangePlanner {
                 let stored = stored.map_err(|error| ClassifiedError::of(&error))?.and_then(|known| known.parse().ok());
                 if stored.is_some_and(|stored| stored != ParsedSchema::Unknown && stored != *schema) {
                     return Ok(Some(format!(
-                        "source `{}` has `row_key`, and its rows were read with another schema {id}; remove it from `schemas`, or rename the source, which loads its topic again",
+                        "source `{}` has `row_key`, and its rows were read with a different schema {id}; remove it from `schemas`, or rename the source, which reloads its topic",
                         now.name
                     )));
                 }
@@ -345,7 +345,7 @@ impl<'a> BackfillDraft<'a> {
             let after = target.source_of(table);
             // A row view is the hidden table that holds the current rows of a source with `row_key`.
             if table.is_row_view() {
-                self.warnings.push(format!("`{0}` gets the rows of its new topic only after the change; run `featuregrid tables sync {0}` then", after.name));
+                self.warnings.push(format!("`{0}` gets the rows of its new topic only after the change; run `featuregrid tables sync {0}` afterwards", after.name));
                 continue;
             }
             if TableStaging::is_possible(before, after) {
@@ -356,10 +356,10 @@ impl<'a> BackfillDraft<'a> {
             let why = if before.level < FormatLevel::STAGED_TABLES {
                 "until `featuregrid upgrade`"
             } else {
-                "with another format or other schemas"
+                "with a different format or different schemas"
             };
             self.warnings.push(format!(
-                "{why}, table `{name}` is checked and loaded only after the switch, and may lack rows; run `featuregrid tables sync {name}` then"
+                "{why}, table `{name}` is checked and loaded only after the switch, and may lack rows; run `featuregrid tables sync {name}` afterwards"
             ));
         }
     }
@@ -566,7 +566,7 @@ impl<'a> BackfillDraft<'a> {
         let has_gap = newest_unread > Timestamp::MIN;
         match source.kind {
             SourceKind::ChangingRows(..) if has_gap && newest_unread >= from => {
-                let advice = "restore its files, or rename the source, which loads its topic again";
+                let advice = "restore its files, or rename the source, which reloads its topic";
                 Err(ClassifiedError::refused(format!(
                     "the event history lacks changes of `{}`, which has `row_key`; {advice}",
                     source.name
@@ -646,7 +646,7 @@ impl<'a> BackfillDraft<'a> {
         if !self.served.backfills.has_room() {
             let count = self.served.backfills.count;
             return Err(ClassifiedError::refused(format!(
-                "the cluster has run {count} backfills, the limit; use --from-now, or start a new cluster"
+                "the cluster has run {count} backfills, which is the limit; use --from-now, or start a new cluster"
             )));
         }
         self.check_coverage(target)?;
@@ -658,7 +658,7 @@ impl<'a> BackfillDraft<'a> {
         let redis_sinks = target.sinks.iter().filter(|sink| matches!(sink.destination, SinkDestination::Redis(_)));
         for sink in redis_sinks.filter(|sink| is_backfilled(sink.source)) {
             self.warnings.push(format!(
-                "Redis gets the new values of an entity with its next event; after the switch, `featuregrid sinks resend {}` writes all",
+                "Redis gets the new values of an entity with its next event; after the switch, `featuregrid sinks resend {}` writes the values of all entities",
                 sink.name
             ));
         }
@@ -691,7 +691,7 @@ impl<'a> BackfillDraft<'a> {
             let name = &source.name;
             let lack = if source.has_row_key() { "earlier versions" } else { "`timestamp`" };
             return Err(ClassifiedError::refused(format!(
-                "{kind} `{name}` is new and has no {lack}, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier {kind}, or add --allow-gap"
+                "{kind} `{name}` is new and has no {lack}, so all past events would lose the rows that they looked up, and get the current rows instead; keep the name of the earlier {kind}, or add --allow-gap"
             )));
         }
         Ok(())
@@ -709,7 +709,7 @@ impl<'a> BackfillDraft<'a> {
                 unasked.find(|view| fills::loses_events(self.served, target, view, self.clock(view.source)))
         {
             return Err(ClassifiedError::refused(format!(
-                "`{}` must be computed again with its lookups, and would lose the events up to {}, which the event history lacks; import them, or add --allow-gap",
+                "`{}` must be recomputed with its lookups, and would lose the events up to {}, which the event history lacks; import them, or add --allow-gap",
                 view.name,
                 target.feature_coverage().newest_missing(view.source, target.index)
             )));
@@ -731,11 +731,11 @@ impl<'a> BackfillDraft<'a> {
             let feature = &feature.name;
             let Some(before) = renamed_from else {
                 return Err(ClassifiedError::refused(format!(
-                    "`{view}:{feature}` is whole, and would become partial: {why}; import them, or add --allow-gap"
+                    "`{view}:{feature}` is complete, but would become partial: {why}; import them, or add --allow-gap"
                 )));
             };
             self.losses.push(format!(
-                "`{before}:{feature}` is whole, and becomes partial as `{view}:{feature}`, because a renamed view is computed again: {why}; keep the name, or import them first"
+                "`{before}:{feature}` is complete, but becomes partial as `{view}:{feature}`, because a renamed view is recomputed: {why}; keep the name, or import them first"
             ));
         }
         Ok(())

@@ -38,7 +38,7 @@ impl ChangePlanner {
             if source.stop_offsets().is_some() {
                 return Err(ClassifiedError::refused(format!("`{}` is stopped; {advice}", source.name)));
             }
-            let advice = format!("{advice}; if its topic is deleted, first create that again, or use --remove-source");
+            let advice = format!("{advice}; if its topic is deleted, first recreate it, or use --remove-source");
             self.services.require_readable(served, predecessor).map_err(|error| error.context(advice))?;
         }
         Ok(())
@@ -109,7 +109,7 @@ fn import_advice(served: &Plan, predecessor: &SourcePlan) -> String {
     let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name())));
     // The histories overlap, so each must supply only its own interval.
     let folders = folders.join(", and with --append ");
-    let imports = if predecessor.past.import.is_some() { "; the files of its earlier imports come first" } else { "" };
+    let imports = if predecessor.past.import.is_some() { "; import the files of its earlier imports first" } else { "" };
     format!(
         "after the switch, `featuregrid import {name}` can add the old history from the store: {folders}{imports} (docs/operate/sources.md)"
     )
@@ -123,7 +123,7 @@ pub(super) fn add_warnings(planned: &mut PlannedChange) {
         let name = &after.name;
         if planned.target.sources.continues(successor, predecessor) {
             planned.warnings.push(format!(
-                "`{name}` reads its topic again, without the records that `dlq replay` has appended; an original that is still refused becomes a dead letter again, which you can replay after the switch"
+                "`{name}` reads its topic again, without the records that `dlq replay` has appended; an original that is still rejected becomes a dead letter again, which you can replay after the switch"
             ));
             if after.past.newest_deleted > Timestamp::MIN {
                 planned.warnings.push(format!(
@@ -134,7 +134,7 @@ pub(super) fn add_warnings(planned: &mut PlannedChange) {
             }
         } else {
             planned.losses.push(format!(
-                "`{name}` gets only the events of topic `{}`, and none of `{}`, and its sinks begin anew; to keep its past, move it instead (docs/operate/sources.md)",
+                "`{name}` gets only the events from topic `{}`, and none from `{}`, and its sinks start over; to keep its history, move it instead (docs/operate/sources.md)",
                 after.topic,
                 before.bound_topic()
             ));

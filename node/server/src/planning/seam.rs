@@ -107,7 +107,7 @@ impl ChangePlanner {
         match self.scan_event_times(served, import.source, from, /* allow_gap */ false, search).await?.found {
             None => Ok(()),
             Some(time) => Err(ClassifiedError::refused(format!(
-                "the topic got an event of {time} while the import of that time began; repeat the import"
+                "the topic received an event dated {time} while the import of that time range was starting; repeat the import"
             ))),
         }
     }

@@ -81,7 +81,7 @@ async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::
             catalog.census.lock().conflicts.insert(id);
             tracing::error!(
                 %id,
-                "schema conflict: the registry has another schema for this id than the object store, whose schema stays in force; restore the registry, or set `schemas` in the source's format"
+                "schema conflict: the registry and the object store have different schemas for this id, and the object store's remains in effect; restore the registry, or set `schemas` in the source's format"
             );
         }
     }

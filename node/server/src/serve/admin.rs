@@ -93,7 +93,7 @@ fn early_expiry_warnings(plan: &Plan, partitions: &BTreeSet<PartitionId>) -> imp
     retentions.into_iter().map(|(name, retention)| {
         format!(
             "a partition of `{name}` had more than {ID_OFFSETS_MAX} records within {retention} of event time, so event \
-             ids expired early, and a delayed copy counts twice; add partitions to the topic"
+             ids expired early, and a delayed duplicate is counted twice; add partitions to the topic"
         )
     })
 }
@@ -190,7 +190,7 @@ async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), 
     let for_lookups =
         node.table_history.as_ref().filter(|_| !node.plans.latest().derivations().derived_sources().is_empty());
     let Some(writer) = node.history_writer.as_ref().or(for_lookups) else {
-        return Err(Status::failed_precondition("the node writes no event history; set --store and --history-every"));
+        return Err(Status::failed_precondition("the node does not write an event history; set --store and --history-every"));
     };
     tokio::time::timeout_at(deadline.into(), writer.complete()).await.map_err(|_| {
         Status::deadline_exceeded(
@@ -518,7 +518,7 @@ impl Admin for AdminService {
             quotation_policy(&request),
         )
         .await;
-        status.map(Response::new).ok_or_else(|| Status::not_found("this node knows of no such backfill"))
+        status.map(Response::new).ok_or_else(|| Status::not_found("this backfill is not known to this node"))
     }
 
     async fn import(&self, request: Request<v1::ImportRequest>) -> Result<Response<v1::ImportResponse>, Status> {

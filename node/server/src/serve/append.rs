@@ -16,7 +16,7 @@ use super::push_outcome::PushOutcome;
 
 /// The source of the status of an append whose record the topic has refused. Repeating that append does not help.
 #[derive(Debug, thiserror::Error)]
-#[error("the topic has refused a record")]
+#[error("the topic rejected a record")]
 pub(super) struct RefusedRecord;
 
 /// Limits concurrent appends. Each occupies a blocking thread, even after its deadline, and half of tokio's 512
@@ -34,7 +34,7 @@ pub(super) async fn append(
     deadline: Instant,
 ) -> Result<Vec<Position>, Status> {
     let Ok(Ok(permit)) = timeout_at(deadline.into(), APPENDS.acquire()).await else {
-        let busy = Status::unavailable("too many appends wait for the log; try again later");
+        let busy = Status::unavailable("too many appends are waiting for the log; try again later");
         return Err(PushOutcome::NotAppended.explain(&busy));
     };
 

@@ -66,7 +66,7 @@ pub(super) async fn apply(
     // unrelated to `request.rebuild`, which names views to compute again.
     let waited = tokio::time::timeout(LOG_TIMEOUT, node.progress.rebuild.begun()).await;
     waited.map_err(|_| {
-        ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
+        ClassifiedError::unavailable("the node started without its brokers; try again when they are reachable")
     })?;
 
     let has_backfill_options = request.allow_gap || !request.rebuild.is_empty() || !request.refill.is_empty();
@@ -195,7 +195,7 @@ impl ApplyAttempt<'_> {
         }
         if must_wait && !request.dry_run {
             return Err(ClassifiedError::aborted(
-                "a backfill or an import of another owner is running, and nothing was applied; repeat this after it",
+                "a backfill or an import of another owner is running, and nothing was applied; try again when it has finished",
             ));
         }
 
@@ -283,7 +283,7 @@ impl ApplyAttempt<'_> {
     fn ended_backfill(self) -> Option<String> {
         if let Some(source) = self.served.imports().running_import() {
             return Some(format!(
-                "this change cancels the running import of `{}`, so its events do not count; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
+                "this change cancels the running import of `{}`, so its events will not be included; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
                 source.name
             ));
         }
@@ -296,7 +296,7 @@ impl ApplyAttempt<'_> {
         let owner =
             owners.iter().find(|owner| is_backfill_within(self.served, self.text, &ObjectScope::of_owner(owner)))?;
         Some(format!(
-            "this change cancels the running backfill of owner `{owner}`, whose change is lost unless these files have it; wait until it has ended (`featuregrid status`)"
+            "this change cancels the running backfill of owner `{owner}`, whose change is lost unless these files include it; wait until it has ended (`featuregrid status`)"
         ))
     }
 
@@ -304,7 +304,7 @@ impl ApplyAttempt<'_> {
         let Self { node, rights, served, text, deadline, .. } = self;
         served.backfill().ok_or_else(|| ClassifiedError::refused("no backfill is running"))?;
         if self.caller.scope(&[AccessRole::Define]).is_some_and(|scope| !is_backfill_within(served, text, &scope)) {
-            return Err(rights.denial("cancel the backfill of others").into());
+            return Err(rights.denial("cancel another owner's backfill").into());
         }
 
         let change = ControlChange::EndBackfill { definitions: text.to_owned(), end: BackfillEnd::Cancelled };

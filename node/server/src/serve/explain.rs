@@ -216,7 +216,7 @@ impl Explainer<'_> {
     /// The time and offsets at which the earlier reply made this read, if the request includes such a reply.
     fn served(&self, read: usize) -> Result<Option<&v1::ServedPosition>, Status> {
         let name = self.plan.reads().read_name(read);
-        let lacks = || Status::invalid_argument(format!("the reply has no offsets of `{name}`; it is of another view"));
+        let lacks = || Status::invalid_argument(format!("the reply has no offsets for `{name}`; it comes from another view"));
         self.request.served.as_ref().map(|served| served.views.get(&name).ok_or_else(lacks)).transpose()
     }
 
@@ -248,7 +248,7 @@ impl Explainer<'_> {
             |partition: PartitionId| Some((partition, LogCursor::start(*served.offsets.get(&partition.number())?)));
         let ends: BTreeMap<_, _> = partitions.filter_map(end).collect();
         if ends.len() < served.offsets.len() {
-            return Err(Status::invalid_argument("the reply has offsets of partitions that this cluster lacks"));
+            return Err(Status::invalid_argument("the reply has offsets for partitions that do not exist in this cluster"));
         }
         self.replay_entity(query, as_of, ends, Timestamp::MAX).await
     }
@@ -308,7 +308,7 @@ impl Explainer<'_> {
                 .map(|peer| peer.name)
                 .unwrap_or_default();
             return Err(Status::failed_precondition(format!(
-                "this node does not hold the key, and can ask another only at format level 3; ask {name} (`featuregrid members` has its address), or run `featuregrid upgrade`"
+                "this node does not hold the key, and can forward the request only at format level 3; send it to {name} (`featuregrid members` has its address), or run `featuregrid upgrade`"
             )));
         }
         Ok(())
@@ -339,7 +339,7 @@ impl Explainer<'_> {
             let _permit = self.scans.acquire().await;
             scan(&self.node.services, bounds, replay).await
         };
-        let timed_out = |_| Status::deadline_exceeded("the scan did not end in time; lower --scan, or list one tile");
+        let timed_out = |_| Status::deadline_exceeded("the scan did not finish in time; lower --scan, or list one tile");
         let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(timed_out)?;
         let (replay, report) = scanned.map_err(ClassifiedError::from)?;
 
@@ -438,10 +438,10 @@ impl Explainer<'_> {
         let fewer = (found < tiled).then(|| {
             let advice =
                 if self.request.scan == Some(0) { "" } else { "; after `dlq replay`, --scan all finds the others" };
-            format!("the tiles count {tiled} events, but only {found} were found{advice}")
+            format!("the tiles contain {tiled} events, but only {found} were found{advice}")
         });
         let difference = (!has_equal_value || found != tiled)
-            .then(|| format!("the tiles count {tiled} events, and the replay {found}"));
+            .then(|| format!("the tiles contain {tiled} events, but the replay found {found}"));
         let value = replayed_value.unwrap_or_default();
         v1::ExplainCheck { value, events: listing.count, ..self.verdict(partial_coverage, fewer, difference) }
     }
@@ -505,7 +505,7 @@ impl Explainer<'_> {
                 // A table may have dropped the row that the earlier reply saw, which would account for a difference.
                 let has_table = self.view_reads_table();
                 let lack =
-                    (has_table && difference.is_some()).then(|| "a table has its old rows only for `keep`".to_owned());
+                    (has_table && difference.is_some()).then(|| "a table retains its old rows only for the `keep` period".to_owned());
                 let (value, events) = of_events.map_or((explained.value, 0), |check| (check.value, check.events));
                 v1::ExplainCheck { value, events, ..self.verdict(is_partial, lack, difference.clone()) }
             }
@@ -521,7 +521,7 @@ impl Explainer<'_> {
             if check.verdict == "equal" {
                 "replayed".clone_into(&mut check.verdict);
             } else if is_partial {
-                check.reason.push_str("; the replay may have more events than a read of that time had");
+                check.reason.push_str("; the replay may include more events than a read at that time did");
             }
         }
         reply.check = Some(check);

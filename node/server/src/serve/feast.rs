@@ -50,7 +50,7 @@ impl FeastServer {
         if events == HttpEvents::On && security.is_open(ClientApi::Feast) && !port.address.ip().is_loopback() {
             tracing::warn!(
                 address = %port.address,
-                "everybody who reaches this port can push events; set access.file, and do not list `feast` under `open`"
+                "anyone who can reach this port can push events; set access.file, and do not list `feast` under `open`"
             );
         }
 

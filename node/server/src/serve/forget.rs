@@ -33,7 +33,7 @@ pub(super) async fn forget(node: &Node, name: &str) -> Result<v1::ForgetMemberRe
     }
     delete(store, &ObjectKey::NodeName(absent)).await?;
     delete(store, &ObjectKey::NodeErasure(absent)).await?;
-    tracing::info!(node = name, kept_sink_positions, "an absent node is forgotten");
+    tracing::info!(node = name, kept_sink_positions, "forgot an absent node");
     Ok(v1::ForgetMemberResponse { kept_sink_positions })
 }
 

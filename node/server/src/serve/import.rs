@@ -120,7 +120,7 @@ async fn check_or_begin(
         && let Ok(change) = &mut change
     {
         change.warnings.push(format!(
-            "the files also replace {replayed} events that were replayed since the last import of their time; those that they lack no longer count"
+            "the files also replace {replayed} events that were replayed since the last import of their time range; any that are missing from the files are no longer included"
         ));
     }
 
@@ -210,7 +210,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
     } else if until > clock::wall() {
         format!("--until {until} is in the future; set it to the end of the files")
     } else if !(from <= oldest && oldest <= newest && newest < until) {
-        format!("the import has events that do not lie from {from} to {until}")
+        format!("the import has events outside the range from {from} to {until}")
     } else {
         return Ok(proposal);
     };
@@ -226,13 +226,13 @@ fn check_interval(
     let source = &request.source;
     let problem = match earlier.map(ImportedPast::until) {
         None if from > Timestamp::MIN => format!(
-            "`{source}` has no import yet, and a first one replaces all events before --until, also those of the topic; export the whole past, and omit --from"
+            "`{source}` has no import yet, and the first import replaces all events before --until, including those in the topic; export the full history, and omit --from"
         ),
         Some(end) if from > end => format!(
-            "the import of `{source}` ends at {end}, so no import would have the time from there to --from {from}; use --append, or --from {end}"
+            "the import of `{source}` ends at {end}, so no import would cover the time from there to --from {from}; use --append, or --from {end}"
         ),
         Some(end) if request.append && from < end => format!(
-            "the import of `{source}` reaches {end} already, with other rows; to replace the time before {until}, use --from instead of --append"
+            "the import of `{source}` already extends to {end}, with different rows; to replace the time before {until}, use --from instead of --append"
         ),
         _ => return Ok(()),
     };

@@ -100,7 +100,7 @@ async fn live() -> (StatusCode, String) {
     if stalls.is_empty() {
         return (StatusCode::OK, "alive\n".to_owned());
     }
-    tracing::error!(error = stalls, "the liveness probe fails");
+    tracing::error!(error = stalls, "the liveness probe is failing");
     (StatusCode::SERVICE_UNAVAILABLE, stalls + "\n")
 }
 
@@ -115,11 +115,11 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
         Some(node) if !state.is_serving.load(Ordering::Relaxed) => {
             let have_brokers_answered = node.progress.rebuild.has_begun();
             if state.access.as_ref().is_some_and(|access| access.awaits_keys()) {
-                unready("the node waits up to a minute for the keys of an issuer; its log says why they are missing")
+                unready("the node is waiting up to a minute for the keys of an issuer; its log says why they are missing")
             } else if have_brokers_answered {
-                unready("the node reads the records since its last snapshot")
+                unready("the node is reading the records since its last snapshot")
             } else {
-                unready("the node has started without its brokers")
+                unready("the node started without its brokers")
             }
         }
         Some(node) if is_leaving(node) => unready("the node is handing over its ranges"),

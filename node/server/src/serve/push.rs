@@ -111,7 +111,7 @@ async fn push_in_stages(
     }
     if request.delete {
         return Err(Status::invalid_argument(format!(
-            "`{}` has events, and only the rows of a table can be deleted",
+            "`{}` is an event source, and only table rows can be deleted",
             request.source
         )));
     }
@@ -241,7 +241,7 @@ pub(super) fn find_source(node: &Node, plan: &Plan, caller: &CallerIdentity, nam
 
 /// Fails if the partition to which an event was appended is halted.
 fn require_running(node: &Node, partition: PartitionId) -> Result<(), Status> {
-    let halted = |why| Err(Status::aborted(format!("does not count, because its partition is halted: {why}")));
+    let halted = |why| Err(Status::aborted(format!("was not applied, because its partition is halted: {why}")));
     node.progress.halted(partition).map_or(Ok(()), halted)
 }
 
@@ -253,7 +253,7 @@ fn read_failure_status(error: ReadError) -> Status {
         ReadError::Redefined => "the definitions changed before its features were read".to_owned(),
         ReadError::Behind | ReadError::Stale => "is not visible yet".to_owned(),
         ReadError::Rebuilding => "the node is still rebuilding its state from the log".to_owned(),
-        ReadError::NoReplica | ReadError::Overloaded => "no node that holds its key answers".to_owned(),
+        ReadError::NoReplica | ReadError::Overloaded => "no node that holds its key is responding".to_owned(),
         ReadError::NoLog { .. } => "the node cannot read the log".to_owned(),
         ReadError::Loading { .. } | ReadError::UnreadableSource { .. } => error.to_string(),
     };

@@ -113,7 +113,7 @@ impl DeadLetterExaminer {
     /// reason.
     pub(super) fn explain(&mut self, dead_letter: &DeadLetter) -> Option<String> {
         if self.import_overlap(dead_letter) == Some(ImportOverlap::Replaced) {
-            return Some("its time was imported after it had arrived, so the files take its place".to_owned());
+            return Some("its time range was imported after it arrived, so the imported files replace it".to_owned());
         }
 
         let DecodedLetter { record, outcome, decoder } = self.decode(dead_letter)?;
@@ -138,9 +138,9 @@ impl DeadLetterExaminer {
 
         // Tables and derived sources, whose logs are stored as segments, do not support replays.
         if decoder.source_plan().has_segments() {
-            Some("the definitions in force accept the record".to_owned())
+            Some("the active definitions accept the record".to_owned())
         } else {
-            Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned())
+            Some("the active definitions accept the record; `featuregrid dlq replay` applies it".to_owned())
         }
     }
 }

@@ -271,23 +271,23 @@ impl DeadLetterReplay<'_> {
     fn warnings(&self) -> Vec<String> {
         let Self { after_import, late_with_id, replaced, erased, unread, claimed, unknown, .. } = *self;
         let twice = (after_import > 0).then(|| format!(
-            "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, and otherwise only while the event history or the topic has them; to settle that, import that time again with --from and --until"
+            "{after_import} of the records fall within the time range of an import; if its files also contain them, they are counted twice, even with an `event_id`, and otherwise they are counted only while the event history or the topic has them; to resolve this, import that time range again with --from and --until"
         ));
         let copies = (late_with_id > 0).then(|| format!(
-            "{late_with_id} of the records were late, so their `event_id` may have expired; if one is a copy of an event that has counted, features count it twice; check them with `featuregrid dlq ls` before a replay, and give the source a `dedup_window` that covers the delay of copies"
+            "{late_with_id} of the records were late, so their `event_id` may have expired; if one is a duplicate of an event that was already counted, features count it twice; check them with `featuregrid dlq ls` before a replay, and give the source a `dedup_window` that covers the delay of duplicates"
         ));
         let left_out = (replaced > 0).then(|| format!(
-            "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
+            "{replaced} records were skipped, because their time range was imported after they arrived; if the files lack one, select it with --partition and --offset"
         ));
-        let erased = (erased > 0).then(|| format!("erased keys leave out {erased} of the records"));
+        let erased = (erased > 0).then(|| format!("{erased} of the records were skipped, because their keys were erased"));
         let unread = (unread > 0).then(|| {
-            format!("{unread} records are left out, because their source is stopped, removed or being replaced")
+            format!("{unread} records were skipped, because their source is stopped, removed or being replaced")
         });
         let claimed = (claimed > 0).then(|| format!(
-            "{claimed} records are left out, because another replay has begun to append them; if that was interrupted, repeat the command in five minutes"
+            "{claimed} records were skipped, because another replay has begun to append them; if that was interrupted, repeat the command in five minutes"
         ));
         let unknown = (unknown > 0).then(|| format!(
-            "{unknown} records are left out, because the topic no longer shows whether they were replayed before a restore or an interruption; to replay one nevertheless, select it with --partition and --offset"
+            "{unknown} records were skipped, because the topic no longer shows whether they were replayed before a restore or an interruption; to replay one anyway, select it with --partition and --offset"
         ));
         [twice, copies, left_out, erased, unread, claimed, unknown].into_iter().flatten().collect()
     }

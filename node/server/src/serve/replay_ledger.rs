@@ -285,7 +285,7 @@ impl<'n> ReplayLedger<'n> {
             if next > before {
                 progressed = Instant::now();
             } else if progressed.elapsed() > STALL_TIMEOUT {
-                let why = format!("`{}` does not deliver offset {next}; try again", self.node.log.name(partition));
+                let why = format!("`{}` did not deliver offset {next}; try again", self.node.log.name(partition));
                 return Err(DeadLetterError::Marks(ClassifiedError::unavailable(why)));
             }
         }

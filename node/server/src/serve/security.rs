@@ -76,7 +76,7 @@ impl PortSecurity {
     /// `routes` must have passed [`Self::guard`].
     pub(super) fn serve_metrics(&self, port: BoundPort, routes: Router) -> RunningServer {
         let router = Server::builder().accept_http1(true).add_routes(routes.into());
-        port.serve_with("the server of metrics", router, self.tls(ClientApi::Metrics), ClientCertificates::Optional)
+        port.serve_with("the metrics server", router, self.tls(ClientApi::Metrics), ClientCertificates::Optional)
     }
 
     /// `routes` must have passed [`Self::guard`], with `read` at `read_path`.

@@ -92,7 +92,7 @@ impl Sinks for SinkService {
 
         // From format level 3 on, the request is stored, and so survives a change of owner.
         if self.0.sinks.stores_resends() {
-            self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not be stored"))?;
+            self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not have been stored"))?;
             // Any query makes the other nodes read the request.
             self.0.sinks.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await;
             return Ok(Response::new(v1::ResendSinkResponse {}));
@@ -103,7 +103,7 @@ impl Sinks for SinkService {
             self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }, QuotationPolicy::Hide).await.sinks;
         if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {
             return Err(Status::unavailable(
-                "some ranges are changing their owner and were left out; run the command again",
+                "some ranges are changing owners and were skipped; run the command again",
             ));
         }
         Ok(Response::new(v1::ResendSinkResponse {}))
@@ -174,7 +174,7 @@ impl SinkService {
 fn checked(request: Request<v1::SinkDeadLetterFilter>) -> Result<v1::SinkDeadLetterFilter, Status> {
     match &request.get_ref().reason {
         Some(reason) if !SinkFailure::NAMES.contains(&reason.as_str()) => Err(Status::invalid_argument(format!(
-            "sinks have no reason `{reason}`; write one of {}",
+            "`{reason}` is not a valid reason for sinks; use one of {}",
             SinkFailure::NAMES.join(", ")
         ))),
         _ => Ok(request.into_inner()),

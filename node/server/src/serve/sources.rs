@@ -72,7 +72,7 @@ fn select(
     all: bool,
 ) -> Result<BTreeSet<SourceId>, ClassifiedError> {
     if all != names.is_empty() {
-        return Err(ClassifiedError::invalid("name either `sources` or `all`"));
+        return Err(ClassifiedError::invalid("specify either `sources` or `all`"));
     }
     let rights = CallerRights::new(caller, &commands.plan, &[AccessRole::Operate]);
     for name in names {

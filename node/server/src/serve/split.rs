@@ -21,7 +21,7 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
     let previous_ranges = node.router.ranges();
     if !ranges.is_power_of_two() || !(previous_ranges..=RANGES_MAX).contains(&ranges) {
         return Err(Status::invalid_argument(format!(
-            "the cluster has {previous_ranges} ranges and cannot get {ranges}; choose a power of two from {previous_ranges} to {RANGES_MAX}"
+            "the cluster has {previous_ranges} ranges and cannot be split into {ranges}; choose a power of two from {previous_ranges} to {RANGES_MAX}"
         )));
     }
 
@@ -58,7 +58,7 @@ fn refusal(error: ApplyError) -> Status {
             "the ranges were not split in time: {why}; each needs a running owner, so check `featuregrid members` and the object store, then split again"
         )),
         ApplyError::Superseded | ApplyError::Refused(_) => {
-            Status::aborted("the cluster is making another change; split again when that has ended")
+            Status::aborted("the cluster is making another change; split again when it has finished")
         }
         ApplyError::Ended => Status::unavailable("the lease of this node has ended; use another node"),
     }

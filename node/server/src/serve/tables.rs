@@ -52,7 +52,7 @@ impl Tables for TableService {
         rights.require(kind, table)?;
         // The usual error lists all tables, which a caller with limited rights must not see.
         if rights.is_limited() && plan.sources.id_of(table).and_then(|source| plan.table_of(source)).is_none() {
-            return Err(Status::not_found(format!("`{table}` is no table")));
+            return Err(Status::not_found(format!("`{table}` is not a table")));
         }
 
         let deadline = deadline(&request);

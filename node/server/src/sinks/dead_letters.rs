@@ -95,7 +95,7 @@ impl NodeSinks {
             let mut engine = self.engine.lock();
             let is_accepted = engine.submit(clock::monotonic(), sink, records);
             if !is_accepted {
-                return Err(ClassifiedError::unavailable("the buffer of the sink is full; try again when it runs"));
+                return Err(ClassifiedError::unavailable("the sink's buffer is full; try again when the sink is running"));
             }
             self.receipts.lock().insert(engine.request_receipt(&sink.name), done);
         }

@@ -69,7 +69,7 @@ pub(super) async fn evaluate(
 
     for view in sink.views.iter().filter(|view| view.is_joined) {
         let Err(error) = look_up(context, evaluator, view, &mut outcomes).await else { continue };
-        tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
+        tracing::debug!(sink = sink.name, view = view.name, %error, "retrying the evaluation");
         let (awaited, help) = match error {
             ReadError::Loading { table, .. } => (format!("table `{table}`"), "see `featuregrid tables`"),
             ReadError::UnreadableSource { name } => (format!("source `{name}`"), "see docs/operate/recovery.md"),

@@ -86,7 +86,7 @@ impl HttpEndpoint {
     ) -> Result<Option<Bytes>, SinkError> {
         if let Some(left) = self.patience.lock().pause(Instant::now()) {
             return Err(unavailable(
-                self.explain(format_args!("it asks for a pause with Retry-After; {}s are left", left.as_secs() + 1)),
+                self.explain(format_args!("it requested a pause with Retry-After; {}s are left", left.as_secs() + 1)),
             ));
         }
 

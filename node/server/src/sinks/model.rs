@@ -44,7 +44,7 @@ impl ModelClient {
         };
 
         let numbers = numbers.ok_or_else(|| {
-            unavailable("the answer of the model has no output of numbers; check `protocol` and `output`")
+            unavailable("the model's response has no numeric output; check `protocol` and `output`")
         })?;
         let predictions = select(&numbers, batch.records.len(), model.index)?;
         context.health.sampler.sample_model_inputs(&context.services.router.plan(), batch);
@@ -62,11 +62,11 @@ impl ModelClient {
             HttpEndpoint::new(EndpointRole::Model, &context.settings, &model.connection, &model.target, model.timeout)
         });
         let answer = endpoint.await.map_err(unavailable)?.post(headers, body.into()).await?;
-        let answer = answer.ok_or_else(|| SinkError::refused("the answer of the model is larger than 1 MiB"))?;
+        let answer = answer.ok_or_else(|| SinkError::refused("the model's response is larger than 1 MiB"))?;
         // A single bad record can make a Python model write `NaN`, which is not JSON. So the error is `refused`, which
         // blames the records, rather than `unavailable`, which would retry them.
         serde_json::from_slice(&answer)
-            .map_err(|error| SinkError::refused(format!("the answer of the model is not JSON: {error}")))
+            .map_err(|error| SinkError::refused(format!("the model's response is not JSON: {error}")))
     }
 }
 
@@ -79,7 +79,7 @@ fn select(numbers: &[f64], records: usize, index: Option<usize>) -> Result<Vec<f
         None => width == 1,
     };
     if width * records != numbers.len() || !has_selectable_number {
-        let advice = "it must return one for each, or as many for each that `index` selects one";
+        let advice = "it must return one number per record, or enough per record for `index` to select one";
         return Err(unavailable(format!(
             "the model returned {} numbers for {records} records; {advice}",
             numbers.len()

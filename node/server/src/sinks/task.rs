@@ -181,7 +181,7 @@ impl Driver {
                 clients.backlog_obstacle.clear();
             } else if status.holds_ingest {
                 clients.backlog_obstacle.report(
-                    format!("sink `{}` to pass through the backlog", status.name),
+                    format!("sink `{}` to process the backlog", status.name),
                     "reads are refused until then; if the sink does not need the old events, start without it, and add it with `apply`",
                 );
             }

@@ -103,7 +103,7 @@ impl SourceCommands {
         {
             let time = erasure.request.time;
             warnings.push(format!(
-                "unread records of erased keys are left out if they are dated before their erasure, the last at {time}"
+                "unread records of erased keys are skipped if they are dated before their erasure, the last at {time}"
             ));
         }
 
@@ -254,7 +254,7 @@ impl SourceSearch {
             && let OldTopic::Continued { number, offset } = old_topic
         {
             return Err(ClassifiedError::refused(format!(
-                "partition {number} of the old topic `{}` has unread records or an open transaction from offset {offset} on; resume the source on that topic and stop it again, or replace --complete by --allow-gap, or by --trust-mirror if a mirror copies them",
+                "partition {number} of the old topic `{}` has unread records or an open transaction from offset {offset} on; resume the source on that topic and stop it again, or replace --complete with --allow-gap, or with --trust-mirror if a mirror copies them",
                 plan.sources[*source].bound_topic()
             )));
         }
@@ -349,7 +349,7 @@ impl SourceSearch {
         if let StartChoice::Offsets(offsets) = &self.options.start
             && let Some(number) = offsets.keys().find(|number| **number as usize >= needed)
         {
-            return Err(ClassifiedError::invalid(format!("--at names partition {number}, which the source lacks")));
+            return Err(ClassifiedError::invalid(format!("--at names partition {number}, which the source does not have")));
         }
         Ok(())
     }

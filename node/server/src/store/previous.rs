@@ -50,7 +50,7 @@ impl PreviousStore {
     fn new(previous: &StoreLocation, present: &StoreLocation, loses_data: bool) -> Self {
         let lost = if loses_data { "Its imports and erasures do" } else { "Any imports and erasures there do" };
         let warning = format!(
-            "this data folder was used with the store {previous}, and {present} is no copy of it. {lost} not apply here, so values may differ. To take them along, stop the node, run `featuregrid store copy {previous} NEW` with an empty NEW, and start with `--store NEW`; otherwise delete {previous}"
+            "this data folder was used with the store {previous}, and {present} is not a copy of it. {lost} not apply here, so values may differ. To keep them, stop the node, run `featuregrid store copy {previous} NEW` with an empty NEW, and start with `--store NEW`; otherwise delete {previous}"
         );
         Self { warning, loses_data }
     }
@@ -71,7 +71,7 @@ impl PreviousStore {
             .map_err(std::io::Error::from)
             .and_then(|json| std::fs::write(data.join(RECORD), json));
         if let Err(error) = written {
-            tracing::warn!(%error, "cannot record the store, so the next start will not notice another one");
+            tracing::warn!(%error, "cannot record the store, so the next start will not detect a change of store");
         }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) async fn begin(
     let place = store.location();
     match (intended, restores.is_drill()) {
         (StoreUse::Drill, false) => Err(ClassifiedError::refused(format!(
-            "--drill needs a copy on which no other node has run, and {place} is none; make one with `featuregrid store copy`"
+            "--drill needs a copy on which no other node has run, and {place} is not such a copy; make one with `featuregrid store copy`"
         ))),
         (StoreUse::Production, true) => Err(ClassifiedError::refused(format!(
             "a drill has run on {place}, so its sinks have skipped records; add --drill, or restore from another copy"

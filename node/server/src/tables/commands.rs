@@ -92,7 +92,7 @@ impl NodeTables {
             } else if let Some((_, status)) = loader {
                 status.state()
             } else {
-                ("waiting", "no node runs its loader now".into())
+                ("waiting", "no node is currently running its loader".into())
             };
 
             v1::TableSummary {
@@ -165,11 +165,11 @@ impl NodeTables {
         }
 
         let state = if summary.reason.is_empty() {
-            "being loaded, or waits for an obstacle that `featuregrid status` names".to_owned()
+            "being loaded, or blocked by an obstacle that `featuregrid status` shows".to_owned()
         } else {
             format!("{}: {}", summary.state, summary.reason)
         };
-        let why = format!("not all nodes serve what the source has yet; the table is {state}");
+        let why = format!("not all nodes are serving the latest rows of the source yet; the table is {state}");
         // Damage is reported only after the timeout, because the table continues as soon as the segment is restored.
         Err(self.deadline_error(table, why))
     }
@@ -198,7 +198,7 @@ impl NodeTables {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         loaded.map(drop).map_err(|why| {
-            ClassifiedError::refused(why.text_for(policy)).context("the source is refused, and the last good rows stay")
+            ClassifiedError::refused(why.text_for(policy)).context("the source is refused, and the last good rows are kept")
         })
     }
 
@@ -279,8 +279,8 @@ impl NodeTables {
 fn find(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
     if let Some(derived) = plan.sources.id_of(name).and_then(|source| plan.sources.derived(source)) {
         let advice =
-            format!("it follows `{}` by itself, and `featuregrid tables` shows how far it is", derived.parent_name);
-        return Err(ClassifiedError::refused(format!("`{name}` is a derived source, and no table; {advice}")));
+            format!("it follows `{}` automatically, and `featuregrid tables` shows its progress", derived.parent_name);
+        return Err(ClassifiedError::refused(format!("`{name}` is a derived source, not a table; {advice}")));
     }
 
     let found = plan.loaded_tables().find(|(plan, table)| plan.source_of(table).name == name);
@@ -302,7 +302,7 @@ fn warnings(plan: &Plan, source: &SourcePlan, cursor: &LoaderCursor) -> Vec<Stri
     let delay = source.table().and_then(|table| table.dated).map(|dated| dated.delay);
     let late = cursor.arrival_delay.zip(delay).filter(|(arrival, delay)| arrival > delay).map(|(arrival, delay)| {
         let arrival = Span::seconds(arrival.0 / 1_000_000);
-        format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")
+        format!("the last files arrived {arrival} after their timestamp, but training sets treat them as available after `delay`, {delay}")
     });
 
     let ledger = &cursor.ledger;
@@ -328,12 +328,12 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
     let mut warnings = Vec::new();
     if let Some(time) = ledger.last_redated.filter(|time| is_recent(*time)) {
         warnings.push(format!(
-            "a record of {time} counts from its arrival, because its timestamp was ahead or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; if an open transaction has held it back, commit more often, and otherwise correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
+            "a record dated {time} takes effect at its arrival time, because its timestamp was in the future or over two seconds behind, so lookups in `eval` over an export of the topic may differ from the cluster's; if an open transaction has held it back, commit more often, and otherwise correct the producer's clock, or set the topic's `message.timestamp.type` to `LogAppendTime`"
         ));
     }
     if let Some(TimeRange { oldest, newest }) = ledger.unfollowed.last().filter(|period| is_recent(period.newest)) {
         warnings.push(format!(
-            "the loader may have missed changes from {oldest} to {newest}, so the lookups and training rows of that time are flagged; it has lost its position, or found a gap in the offsets, which may be a compacted record or only a transaction marker; leave the flagged rows out of training sets"
+            "the loader may have missed changes from {oldest} to {newest}, so the lookups and training rows from that period are flagged; it has lost its position, or found a gap in the offsets, which may be a compacted record or only a transaction marker; leave the flagged rows out of training sets"
         ));
     }
     warnings
@@ -341,7 +341,7 @@ fn version_warnings(plan: &Plan, source: &SourcePlan, ledger: &TopicLedger) -> V
 
 fn retention_warning(source: &SourcePlan, cursor: &LoaderCursor) -> Option<String> {
     let retained = match cursor.retained_rows {
-        Some(rows @ 1..) => format!("; {rows} rows that it lacks stay"),
+        Some(rows @ 1..) => format!("; {rows} rows that are missing from it are kept"),
         _ => String::new(),
     };
     match source.past.lost_rows {

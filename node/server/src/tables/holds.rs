@@ -92,7 +92,7 @@ impl NodeTables {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        Err(ClassifiedError::aborted("the definitions have changed meanwhile; try again"))
+        Err(ClassifiedError::aborted("the definitions changed in the meantime; try again"))
     }
 
     async fn ask_for_hold(&self, table: SourceId, hold: LoaderHold, deadline: Instant) -> Option<HeldTable> {

@@ -342,11 +342,11 @@ fn may_have_read_other_records(ports: &NodePorts<'_>, table: &ViewPlan) -> Resul
 
 fn log_change(table: &str, outcome: &Result<(), LoadError>) {
     match outcome {
-        Ok(()) => tracing::info!(table, "the table has the rows of its source"),
+        Ok(()) => tracing::info!(table, "the table is up to date with its source"),
         Err(LoadError::Refused(reason)) => {
-            tracing::error!(table, %reason, "the source is refused; the table stays as it is")
+            tracing::error!(table, %reason, "the source is refused; the table is unchanged")
         }
-        Err(LoadError::Waiting(reason)) => tracing::warn!(table, reason, "the table waits for its source"),
-        Err(reason) => tracing::info!(table, %reason, "the load begins again"),
+        Err(LoadError::Waiting(reason)) => tracing::warn!(table, reason, "the table is waiting for its source"),
+        Err(reason) => tracing::info!(table, %reason, "restarting the load"),
     }
 }

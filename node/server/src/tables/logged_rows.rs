@@ -115,7 +115,7 @@ impl LoggedRows<'_> {
     }
 
     fn note_gap(&mut self, first: Offset) {
-        self.gap.get_or_insert(format!("the file of the history with offset {first} is lost or damaged"));
+        self.gap.get_or_insert(format!("the history file with offset {first} is lost or damaged"));
     }
 }
 

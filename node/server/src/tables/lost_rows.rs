@@ -29,7 +29,7 @@ impl NodeTables {
                 tracing::warn!("{}; recording this has cancelled the running backfill", LostRows::warning(lossy));
             }
             Ok(_) => tracing::warn!("{}", LostRows::warning(lossy)),
-            Err(error) => tracing::info!(source = name, %error, "the loss of records is recorded later"),
+            Err(error) => tracing::info!(source = name, %error, "cannot record the loss of records yet, will retry"),
         }
     }
 

@@ -191,10 +191,10 @@ impl LoaderPorts for NodePorts<'_> {
         // A write with an unknown outcome is repeated with the same bytes, and so recognizes its own segment.
         let verdict = self.retry(|| {
             if is_large && self.services.is_short_of_memory() {
-                return Err("the node lacks memory; increase --memory-budget or add nodes".to_owned());
+                return Err("the node does not have enough memory; increase --memory-budget or add nodes".to_owned());
             }
             let verdict = background::handle().block_on(create(store, &key, Arc::clone(&body), WRITE_TIMEOUT));
-            verdict.map_err(|_| format!("{} does not answer", store.location()))
+            verdict.map_err(|_| format!("{} is not responding", store.location()))
         })?;
 
         // `Lost` means that the conditional write failed, and `found` is what the key holds. Equal bytes are from an

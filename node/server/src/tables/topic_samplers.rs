@@ -43,7 +43,7 @@ impl TopicSamplers {
             let services = Arc::clone(services);
             match tasks::spawn_thread(TaskKind::TableTopic, move |until| run(&services, table, &lag, until)) {
                 Ok(thread) => _ = self.0.insert(table, thread),
-                Err(error) => tracing::warn!(%error, "cannot start to sample the topic of a table"),
+                Err(error) => tracing::warn!(%error, "cannot start sampling the topic of a table"),
             }
         }
     }

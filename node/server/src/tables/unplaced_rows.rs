@@ -45,7 +45,7 @@ impl<'p> UnplacedRows<'p> {
         let warning = |view: &&ViewPlan| {
             let remedy = remedy(self.plan.source_of(view));
             format!(
-                "view `{}` has the flag inexact_input, because Debezium has left a join key or an event time out of an update; {remedy}",
+                "view `{}` has the flag inexact_input, because Debezium omitted a join key or an event time from an update; {remedy}",
                 view.name
             )
         };
@@ -64,7 +64,7 @@ impl<'p> UnplacedRows<'p> {
         let sources = ids.into_iter().map(|id| &self.plan.sources[id]).filter(|source| source.has_any_key(join_keys));
         let warning = |source: &SourcePlan| {
             format!(
-                "source `{}` has updates from which Debezium has left out a join key, and these belong to no key; to find their current rows, {}, and erase the keys again",
+                "source `{}` has updates from which Debezium omitted a join key, and these do not belong to any key; to find their current rows, {}, and erase the keys again",
                 source.name,
                 remedy(source)
             )

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use super::{LISTING_INTERVAL, display_name, leases};
 use crate::cluster::peers::{ClusterMembers, LeaseBytes, PROBE_TIMEOUT, PeerStores};
 
-const ADVICE: &str = "give all nodes the same store.url and endpoint; to change them, stop all nodes first";
+const ADVICE: &str = "use the same store.url and endpoint on all nodes; to change them, stop all nodes first";
 /// A comparison is repeated if the holder has renewed its lease meanwhile.
 const COMPARISONS_MAX: usize = 5;
 
@@ -205,7 +205,7 @@ async fn report_other_stores(mut comparison: StoreComparison) {
     loop {
         tokio::time::sleep(LISTING_INTERVAL).await;
         match comparison.find_other().await {
-            Some(other) => obstacle.report(format!("one store for all nodes: {other}"), ADVICE),
+            Some(other) => obstacle.report(format!("all nodes to use the same store: {other}"), ADVICE),
             None => obstacle.clear(),
         }
     }

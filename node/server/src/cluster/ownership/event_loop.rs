@@ -479,7 +479,7 @@ impl OwnershipEventLoop {
             OwnershipEffect::Split { bits } => self.end_parents(bits),
             OwnershipEffect::Abort { index } => {
                 let stood_ms = self.resume_readers().0 / 1000;
-                tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
+                tracing::info!(%index, stood_ms, "the definition change was aborted; log readers continue");
             }
             OwnershipEffect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
             // This node now owns the range.

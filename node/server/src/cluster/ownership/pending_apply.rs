@@ -47,7 +47,7 @@ pub enum ApplyError {
     )]
     Timeout(String),
     /// The lease is gone, and with it the right to propose.
-    #[error("the lease of this node has ended; apply the definitions at another node")]
+    #[error("the lease of this node has ended; apply the definitions through another node")]
     Ended,
 }
 

@@ -77,7 +77,7 @@ impl LastStart {
 
         if let Err(error) = Self::record(path, files.text(), &plans.text(active.index), index) {
             let path = path.display();
-            tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
+            tracing::warn!(%path, %error, "cannot record the definitions file; the next start may treat it as edited");
         }
     }
 

@@ -16,7 +16,7 @@ use super::ReplicaContext;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Longer than the restore of a range of the largest size usually takes.
 const STALL_AFTER: Duration = Duration::from_secs(30);
-const HELP: &str = "run `featuregrid snapshot verify`, and see the log of the node and docs/operate/recovery.md";
+const HELP: &str = "run `featuregrid snapshot verify`, and see the node's log and docs/operate/recovery.md";
 
 impl ReplicaContext {
     /// Runs until it is dropped.
@@ -78,7 +78,7 @@ impl ReplicaContext {
             }
         }
         Some(match behind.is_empty() {
-            true => format!("range {first}, which is restored but does not serve"),
+            true => format!("range {first}, which is restored but is not serving"),
             false => format!("the records that range {first} needs, from {}", behind.join(", ")),
         })
     }

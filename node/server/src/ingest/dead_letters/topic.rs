@@ -257,7 +257,7 @@ pub fn explain(reason: &str) -> (&'static str, &'static str) {
     match reason {
         "late" => ("LATE", "the event time is more than `allowed_lateness` behind the latest event of the partition"),
         "future" => ("LATE", "the event time is more than `max_skew` ahead of the timestamp of the record"),
-        "before_import" => ("LATE", "the event arrived after an import, and lies before the import's `--until`"),
+        "before_import" => ("LATE", "the event arrived after an import, and is dated before the import's `--until`"),
         "undated" => ("LATE", "the record has no timestamp in the log, and its source has `undated: reject`"),
         "too_large" => {
             ("DESERIALIZE", "the record is larger than 10 MiB (64 KiB with `row_key`), or has too many rows")

@@ -112,7 +112,7 @@ fn note(window: Window, is_rounded: bool) -> String {
             format!("start rounded down to {hop}, because many events are near it")
         }
         Window::Session { session, .. } => format!("a pause of more than {} ends a session", session.gap),
-        Window::LastN { n, .. } => format!("only the newest {n} events count"),
+        Window::LastN { n, .. } => format!("only the newest {n} events are included"),
         Window::Decay(decay) => format!("the weight of an event halves every {}", decay.half_life),
         _ => String::new(),
     }

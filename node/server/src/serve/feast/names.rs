@@ -79,7 +79,7 @@ fn requested(
 
     let pair = |feature: &'_ String| match feature.split_once(':') {
         Some((view, name)) => Ok((view.strip_suffix("@latest").unwrap_or(view).to_owned(), name.to_owned())),
-        None => Err(FeastError::bad_request(format!("`{feature}` is not a feature; write view:feature"))),
+        None => Err(FeastError::bad_request(format!("`{feature}` is not a feature; use view:feature"))),
     };
     let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
     let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();

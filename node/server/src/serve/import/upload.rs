@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Stores one file, and returns the number of its erased rows.
 pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) -> Result<u64, ClassifiedError> {
     if request.is_index && ImportId::of(&request.content).0 != request.import {
-        return Err(ClassifiedError::invalid("the index is not that of the import"));
+        return Err(ClassifiedError::invalid("the index does not match the import"));
     }
 
     let request = Arc::new(request);
@@ -64,7 +64,7 @@ async fn without_erased_rows(
     }
     // Finding erased rows needs the description of the columns, which older clients do not send.
     if request.columns.is_empty() {
-        return Err(ClassifiedError::refused("the cluster has erased keys; import with the release that it runs"));
+        return Err(ClassifiedError::refused("the cluster has erased keys; import with the same release that the cluster runs"));
     }
 
     let ImportIndex { tables, .. } = codec::decode(&request.columns).map_err(ClassifiedError::invalid)?;

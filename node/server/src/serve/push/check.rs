@@ -258,7 +258,7 @@ fn left_out_warnings(plan: &Plan, chunk: &DecodedChunk) -> Vec<String> {
         }
         let [view, feature] = [&view.name, &feature.name];
         Some(format!(
-            "`{feature}` of `{view}` leaves out the event, and gets the flag inexact_input: {}",
+            "`{feature}` of `{view}` skips the event, and gets the flag inexact_input: {}",
             causes.join(", or ")
         ))
     });

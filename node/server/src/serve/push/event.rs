@@ -162,7 +162,7 @@ impl DecodedEvent {
                 && let Some((key, _)) = join_keys.find(|(key, _)| self.key_part(key).is_none())
             {
                 let name = &plan.sources[derived].name;
-                self.warnings.push(format!("no view of `{name}` counts the event, and its join key `{key}` is null"));
+                self.warnings.push(format!("no view of `{name}` includes the event, and its join key `{key}` is null"));
             }
         }
         Ok(())

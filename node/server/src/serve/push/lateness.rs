@@ -149,11 +149,11 @@ impl PushLateness {
             Self::InTime => return None,
             Self::BeforeImport { until, is_stored } => {
                 let remedy = match is_stored {
-                    true => "unless the files have it, `featuregrid dlq replay --reason before_import` applies it",
-                    false => "unless the files have it, add it to them and import them again",
+                    true => "unless the files contain it, `featuregrid dlq replay --reason before_import` applies it",
+                    false => "unless the files contain it, add it to them and import them again",
                 };
                 return Some(format!(
-                    "the event lies before {until}, the --until of the import of `{}`, so no feature counts it; {remedy}",
+                    "the event is dated before {until}, the --until of the import of `{}`, so no feature counts it; {remedy}",
                     source.name
                 ));
             }

@@ -74,7 +74,7 @@ impl PushMemory {
         if self.bytes > FREE_BYTES {
             let permit = Arc::clone(&BUDGET).try_acquire_many_owned(bytes as u32).map_err(|_| {
                 Status::unavailable(
-                    "other pushes take the node's memory for them; try again, or send fewer batches at a time",
+                    "other pushes are using all the memory that the node reserves for pushes; try again, or send fewer batches at a time",
                 )
             })?;
             self.permits.push(permit);

@@ -26,19 +26,19 @@ pub(super) async fn push(
     let source = &plan.sources[table];
     let name = &source.name;
     if source.past.is_pending {
-        return Err(Status::not_found(format!("the definitions in force have no table `{name}`")));
+        return Err(Status::not_found(format!("the active definitions have no table `{name}`")));
     }
 
     if source.topic.is_empty() {
-        let why = format!("table `{name}` has the rows of {}; change those files", source.origin());
+        let why = format!("table `{name}` is loaded from {}; change those files", source.origin());
         return Err(Status::invalid_argument(why));
     }
     if !request.views.is_empty() || !request.service.is_empty() {
-        let why = format!("a row counts when it is loaded; read its features after `featuregrid tables sync {name}`");
+        let why = format!("a row takes effect only once it is loaded; read its features after `featuregrid tables sync {name}`");
         return Err(Status::invalid_argument(why));
     }
     if request.delete && (request.key.is_none() || !request.payload.is_empty()) {
-        return Err(Status::invalid_argument("a deletion has a key and no payload"));
+        return Err(Status::invalid_argument("a deletion must have a key and no payload"));
     }
 
     let timestamp = clock::wall();

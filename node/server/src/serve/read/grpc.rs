@@ -73,7 +73,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
             Ok(ReplyBody::new(reply, ReplyProtocol::Grpc, &ticket, unsent))
         };
         let work = work.instrument(log_span).boxed();
-        let on_panic = || Err(Status::internal("the read has failed; see the log of the node"));
+        let on_panic = || Err(Status::internal("the read has failed; see the node's log"));
         let answer = if has_many_keys { in_own_task(work).await.unwrap_or_else(on_panic) } else { work.await };
 
         service.node.metrics.record_read(ReadApi::Grpc, outcome(&answer), clock::monotonic() - begin);
@@ -95,7 +95,7 @@ fn unframed(request: &[u8]) -> Result<&[u8], Status> {
             status.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
             Err(status)
         }
-        _ => Err(Status::internal("the request is not one whole message")),
+        _ => Err(Status::internal("the request is not exactly one complete message")),
     }
 }
 

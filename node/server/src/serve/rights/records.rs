@@ -49,7 +49,7 @@ impl<'r> RecordRights<'r> {
             DataPlace::Files(_) => "paths",
         };
         Status::permission_denied(format!(
-            "{} may not {action} `{}`; that needs {role} for the object that has first declared its topic or files, or {role_for_place} with `{key}` under `only`",
+            "{} may not {action} `{}`; that needs {role} for the object that first declared its topic or files, or {role_for_place} with `{key}` under `only`",
             self.caller.name, self.source
         ))
     }

@@ -213,7 +213,7 @@ fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<Ka
             .services
             .kafka
             .clone()
-            .context("this node has no Kafka; set --brokers, or name a `connection` in the sink");
+            .context("this node has no Kafka brokers; set --brokers, or name a `connection` in the sink");
     };
     let connection = context.settings.connection(name, "kafka")?;
     KafkaCluster::new(connection.url.trim_start_matches("kafka://"), connection.kafka.clone())

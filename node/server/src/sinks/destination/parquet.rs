@@ -52,7 +52,7 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         }
         let written =
             overwrite(&*context.services.objects, &key, file.into(), version, key.deadline().to_duration()).await;
-        version = Some(written.ok().context("the object store does not answer")?);
+        version = Some(written.ok().context("the object store is not responding")?);
 
         // An erasure during the write may have listed the files without this one, which must then be written again.
         if context.services.plans.latest().erasures.last_index() == last_erasure {

@@ -115,7 +115,7 @@ impl InferenceChannel {
         }
 
         let answer =
-            answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no answer within {}", model.timeout))));
+            answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no response within {}", model.timeout))));
         let InferResponse { outputs, raw_outputs } = answer.map_err(|status| explain(model, &status))?.into_inner();
 
         let chosen = choose_output(model, outputs.iter().enumerate().map(|(at, output)| (output.name.as_str(), at)));
@@ -126,7 +126,7 @@ impl InferenceChannel {
             None if datatype == "BYTES" => None,
             None => Some(outputs[at].numbers()),
         };
-        let why = || format!("the output `{name}` of the model has the type {datatype}; choose an `output` of numbers");
+        let why = || format!("the output `{name}` of the model has the type {datatype}; choose a numeric `output`");
         numbers.map(Some).ok_or_else(|| unavailable(why()))
     }
 }

@@ -50,7 +50,7 @@ impl CopyTarget {
                 present.extend(list_page(&*store, dated, None).await?.objects);
             }
             if let Some(key) = present.iter().map(|listed| &listed.key).min() {
-                bail!("{place} has {key} of a cluster, and is no copy that this command has made; {ADVICE}");
+                bail!("{place} contains {key} from a cluster, and is not a copy made by this command; {ADVICE}");
             }
             let target = Self { store, record: CopyRecord { cluster, is_complete: false, leases: BTreeSet::new() } };
             target.write_record().await?;
@@ -67,13 +67,13 @@ impl CopyTarget {
             let original = get(&**source, last, None).await?.map(|object| object.bytes);
             ensure!(
                 copied == original,
-                "{place} has {last}, which {} lacks or has otherwise; {ADVICE}",
+                "{place} has {last}, which is missing or different in {}; {ADVICE}",
                 source.location()
             );
         }
         if let Some(key) = find_divergence(source, &target.store, &present, plan).await? {
             bail!(
-                "{place} has {key}, which {} lacks or has otherwise, as after a restore from an older copy or the loss of that file; {ADVICE}",
+                "{place} has {key}, which is missing or different in {}, for example after a restore from an older copy or the loss of that file; {ADVICE}",
                 source.location()
             );
         }

@@ -142,7 +142,7 @@ impl<'p> ObjectTransfer<'p> {
     pub(super) fn unrefreshed(&self) -> Vec<String> {
         let describe = |key| {
             format!(
-                "{}/{key} differs from its copy, which may have erased records, and one of them is damaged; `featuregrid snapshot verify` tells which",
+                "{}/{key} differs from its copy, which may have erased records, and one of them is damaged; `featuregrid snapshot verify` shows which",
                 self.source.location()
             )
         };

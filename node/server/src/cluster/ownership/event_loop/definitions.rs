@@ -173,7 +173,7 @@ impl OwnershipEventLoop {
         let files = &settings.definitions;
         let can_backfill = level >= FormatLevel::BACKFILLS;
         if lacks_an_owner(files, active) {
-            return Ok(FileOutcome::Ignored("the files lack all objects of an owner, which --only would keep"));
+            return Ok(FileOutcome::Ignored("the files omit all of one owner's objects, which --only would keep"));
         }
         if must_defer(settings, active, can_backfill)? {
             return Ok(FileOutcome::Deferred);
@@ -271,7 +271,7 @@ impl OwnershipEventLoop {
 
     /// Handles the outcome of one attempt of this node's proposal.
     pub(super) fn proposed(&mut self, index: ControlIndex, conclusion: &ProposalOutcome) {
-        tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
+        tracing::info!(%index, ?conclusion, "the definitions proposal has ended");
         if let Some(pending) = self.pending_apply.take() {
             self.pending_apply = pending.after_attempt(conclusion);
         }
@@ -344,7 +344,7 @@ fn warn_of_ignored_file(
         index = plans.latest().index.0,
         reason,
         advice,
-        "the cluster has other definitions than this file; this node uses those of the cluster"
+        "the cluster has definitions that differ from this file; this node uses those of the cluster"
     );
 }
 

@@ -136,7 +136,7 @@ fn invalid_request_gets_a_specific_error() {
             refused(r#"{"entities": {"user_id": ["u1"]}}"#),
             "`features` is missing; send [\"view:feature\"], or a feature_service",
         ),
-        (refused(r#"{"entities": {"user_id": ["u1"]}, "features": ["total_1h"]}"#), "write view:feature"),
+        (refused(r#"{"entities": {"user_id": ["u1"]}, "features": ["total_1h"]}"#), "use view:feature"),
         (refused(r#"{"entities": [1]}"#), "this is not a request for online features"),
         (refused("nothing"), "this is not a request for online features"),
     ] {

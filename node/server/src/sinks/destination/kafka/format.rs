@@ -69,5 +69,5 @@ async fn schema_id(context: &SinkContext, to: &KafkaDestination, kind: &str, sch
         .await
         .map_err(|error| unavailable(error.context("schema registry")))?;
     answer
-        .map_err(|why| SinkError::refused(excerpt(&format!("the registry refuses the schema for `{subject}`: {why}"))))
+        .map_err(|why| SinkError::refused(excerpt(&format!("the registry rejected the schema for `{subject}`: {why}"))))
 }

@@ -87,7 +87,7 @@ pub(super) async fn connect(context: &SinkContext, to: &RedisDestination) -> any
 }
 
 pub(super) fn no_answer(to: &RedisDestination) -> String {
-    format!("connection `{}` does not answer", to.connection)
+    format!("connection `{}` is not responding", to.connection)
 }
 
 /// A scan of the keys that match a pattern, on all servers. The scan can return a key more than once.

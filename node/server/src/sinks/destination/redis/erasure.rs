@@ -119,7 +119,7 @@ impl NodeSinks {
         };
         findings.problems.extend(spared.into_iter().map(|(sink, name)| {
             format!(
-                "{}: values of sink `{sink}` may be of this entity or of another one with the same key in Redis; an erasure keeps them, because the sink could not restore the other, so check {what} \"{name}{separator}\", and delete the values and the guards `_fg:` by hand",
+                "{}: values of sink `{sink}` may belong to this entity or to another one with the same key in Redis; an erasure keeps them, because the sink could not restore the other, so check {what} \"{name}{separator}\", and delete the values and the guards `_fg:` by hand",
                 group.place()
             )
         }));

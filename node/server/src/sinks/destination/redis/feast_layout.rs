@@ -89,7 +89,7 @@ pub(super) fn check_items(column: &SinkSlot, value: &Value) -> Result<(), SinkEr
     if has_no_substitute && matches!(value, Value::List(items) if items.contains(&Value::Null)) {
         let advice = "give the field a value with coalesce(...), or use `layout: plain`";
         return Err(SinkError::refused(format!(
-            "`{}` has a null item, which Feast cannot hold; {advice}",
+            "`{}` has a null item, which Feast cannot store; {advice}",
             column.name
         )));
     }

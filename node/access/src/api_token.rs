@@ -23,10 +23,10 @@ pub fn generate(name: &str) -> anyhow::Result<(String, String)> {
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     if name.starts_with(PREFIX) {
-        return Err("this is a token, not a name; remove it, and make a new one".to_owned());
+        return Err("this is a token, not a name; remove it and create a new one".to_owned());
     }
     if !(1..=64).contains(&name.len()) || !name.bytes().all(is_allowed) {
-        return Err(format!("`{name}` is not a name; use 1 to 64 of a-z, A-Z, 0-9, `_`, `-` and `.`"));
+        return Err(format!("`{name}` is not a valid name; use 1 to 64 characters from a-z, A-Z, 0-9, `_`, `-` and `.`"));
     }
     Ok(())
 }

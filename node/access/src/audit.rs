@@ -150,7 +150,7 @@ impl AuditLog {
 
     async fn write_and_wait(&self, line: Option<AuditLine>) -> io::Result<()> {
         let (sender, written) = oneshot::channel();
-        self.queue.try_send((line, Some(sender))).map_err(|_| io::Error::other("too many lines wait"))?;
+        self.queue.try_send((line, Some(sender))).map_err(|_| io::Error::other("too many audit lines are queued"))?;
         tokio::time::timeout(WRITE_TIMEOUT, written).await?.map_err(io::Error::other)?
     }
 }

@@ -151,7 +151,7 @@ impl CallerAuthenticator {
     ) -> Result<CachedIdentity, BadCredential> {
         let token = match header.to_str().ok().and_then(|text| text.split_once(' ')) {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
-            _ => return Err("the header Authorization is not a bearer token".into()),
+            _ => return Err("the Authorization header is not a bearer token".into()),
         };
         if !token.starts_with(api_token::PREFIX) {
             return self.of_jwt(rules, &PresentedJwt::parse(token)?, now);
@@ -160,7 +160,7 @@ impl CallerAuthenticator {
         let known = rules.tokens.get(&sha256(token.as_bytes())).ok_or("the call has an unknown API token")?;
         let end = match &known.end {
             // `until` is the expiry as written in the access file.
-            Some((end, until)) if now >= *end => return Err(format!("token `{}` ended on {until}", known.name).into()),
+            Some((end, until)) if now >= *end => return Err(format!("token `{}` expired on {until}", known.name).into()),
             Some((end, _)) => *end,
             None => NEVER,
         };
@@ -222,8 +222,9 @@ fn identity_name(trusted: &TrustedIssuer, claims: &serde_json::Value) -> String 
     let caller = caller_of(claims).unwrap_or_else(|| {
         trusted.nameless_warning.call_once(|| {
             let advice =
-                "they share their limits and their name in the audit log; let the issuer add one of these claims";
-            tracing::warn!(issuer = trusted.name, advice, "JWTs without `sub`, `client_id` or `azp` are one identity");
+                "they share their limits and their name in the audit log; configure the issuer to add one of these \
+                 claims";
+            tracing::warn!(issuer = trusted.name, advice, "JWTs without `sub`, `client_id` or `azp` are treated as one identity");
         });
         "sub=".to_owned()
     });

@@ -42,7 +42,7 @@ impl<'t> PresentedJwt<'t> {
         let header = parts.next().and_then(decode_object);
         let claims = parts.next().and_then(decode_object);
         let (Some(header), Some(claims)) = (header, claims) else {
-            return Err("the credential is not a bearer token of a known form, an API token or a JWT".to_owned());
+            return Err("the credential is not a bearer token of a known kind (an API token or a JWT)".to_owned());
         };
 
         let name = header["alg"].as_str().unwrap_or("none");
@@ -136,12 +136,12 @@ pub(crate) fn caller_of(claims: &Value) -> Option<String> {
 
 fn explain(error: &ErrorKind, audience: &str) -> String {
     match error {
-        ErrorKind::InvalidSignature => "the JWT has a wrong signature".to_owned(),
+        ErrorKind::InvalidSignature => "the JWT has an invalid signature".to_owned(),
         ErrorKind::ExpiredSignature => "the JWT has expired".to_owned(),
         ErrorKind::ImmatureSignature => "the JWT is not valid yet; compare the clocks".to_owned(),
         ErrorKind::InvalidAudience => format!("the JWT is not for the audience `{audience}`"),
         ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => {
-            "the JWT names no audience; if another claim stands for it, set `audience_claim`".to_owned()
+            "the JWT names no audience; if another claim contains the audience, set `audience_claim`".to_owned()
         }
         ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
             format!("the JWT has no valid claim `{claim}`")

@@ -212,7 +212,7 @@ impl GuardedCall {
     async fn inspect(&mut self, request: Request, inspector: RequestInspector) -> Result<Request, CallRefusal> {
         let (head, body) = request.into_parts();
         let bytes = axum::body::to_bytes(body, GRPC_PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX).await.map_err(|error| {
-            let why = format!("cannot read the request: {error}; it may have {GRPC_REQUEST_BYTES_MAX} bytes");
+            let why = format!("cannot read the request: {error}; the limit is {GRPC_REQUEST_BYTES_MAX} bytes");
             CallRefusal::new(Code::OutOfRange, why)
         })?;
 
@@ -221,7 +221,7 @@ impl GuardedCall {
             Some(([0, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => {
                 inspector(message).map_err(|error| error.to_string())
             }
-            _ => Err("the request is not one message without compression".to_owned()),
+            _ => Err("the request is not a single uncompressed message".to_owned()),
         };
         let details = details.map_err(|why| CallRefusal::new(Code::InvalidArgument, why))?;
         self.object = format!("{:.400}", details.object);

@@ -194,7 +194,7 @@ pub(crate) fn trusted_url(text: &str) -> Result<Uri, String> {
         Some((url, Some("https"))) => Ok(url.clone()),
         Some((url, Some("http"))) if is_loopback(url) => Ok(url.clone()),
         Some((_, Some("http"))) => Err(format!("`{text}` is not encrypted; write https://, or use loopback")),
-        _ => Err("this is not a URL without credentials; write https://HOST/PATH".to_owned()),
+        _ => Err("this must be a valid URL without credentials; write https://HOST/PATH".to_owned()),
     }
 }
 

@@ -7,12 +7,13 @@ use tonic::metadata::MetadataValue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ReadRefusal {
-    #[error("the node is overloaded: its reads in flight have reached serve.max_reads; try another node, or later")]
+    #[error("the node is overloaded: its reads in flight have reached serve.max_reads; try another node, or retry later")]
     Full,
-    #[error("the node is overloaded: the read could not begin in time for its deadline; try another node, or later")]
+    #[error("the node is overloaded: the read could not begin in time for its deadline; try another node, or retry later")]
     Deadline,
     #[error(
-        "the node is overloaded: other replies take its memory for them; try another node, later, or with fewer entities"
+        "the node is overloaded: other replies are using all of its reply memory; try another node, retry later, or \
+         request fewer entities"
     )]
     Memory,
     #[error("the reply would take more than {} MiB, the limit of this node for one reply; {}", .bytes_max >> 20, advice(*.fitting))]
@@ -31,7 +32,7 @@ fn advice(fitting: usize) -> String {
     if fitting == 0 {
         "request fewer features".to_owned()
     } else {
-        format!("request at most {fitting} entities, which fit whatever their values are")
+        format!("request at most {fitting} entities, which always fit in one reply")
     }
 }
 

@@ -39,13 +39,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    #[error("{}: {why}; it must be a PEM file with the certificates of authorities", path.display())]
+    #[error("{}: {why}; it must be a PEM file with CA certificates", path.display())]
     Authorities { path: PathBuf, why: String },
     #[error("{0}")]
     Connection(String),
     #[error("no answer within {0:?}")]
     Timeout(Duration),
-    #[error("the answer is larger than {max_bytes} bytes")]
+    #[error("the response is larger than {max_bytes} bytes")]
     TooLarge { max_bytes: usize, head: Box<Response<()>> },
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn check(request: &Parts, hosts: &[String]) -> Result<(), PageError> 
         return Err(PageError::new(StatusCode::FORBIDDEN, message));
     }
     if !matches!(request.method, Method::GET | Method::HEAD) {
-        let message = "the console only reads; use GET or HEAD, or a command to change something";
+        let message = "the console is read-only; use GET or HEAD, or a command to change something";
         return Err(PageError::new(StatusCode::METHOD_NOT_ALLOWED, message));
     }
     Ok(())

@@ -22,7 +22,7 @@ impl PageQuery {
     }
 
     pub(crate) fn require(&self, name: &str) -> Result<&str, PageError> {
-        self.get(name).ok_or_else(|| PageError::bad_input(format!("the address lacks the parameter `{name}`")))
+        self.get(name).ok_or_else(|| PageError::bad_input(format!("the URL is missing the parameter `{name}`")))
     }
 
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, PageError> {

@@ -53,8 +53,8 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
     let accepts_any_future_time = bound.is_none_or(|bound| bound == i64::MAX);
     if by_producers && accepts_any_future_time {
         let advice = format!(
-            "producers set the timestamps of records (CreateTime), and the topic accepts any future time: a producer with a \
-             wrong clock passes the check of max_skew ({}) and makes the records of others late; set \
+            "producers set the timestamps of records (CreateTime), and the topic accepts any future time: a producer \
+             with a wrong clock passes the max_skew check ({}) and makes other producers' records late; set \
              message.timestamp.after.max.ms to at most max_skew, or {TIMESTAMP_TYPE}=LogAppendTime",
             source.max_skew
         );

@@ -26,7 +26,7 @@ impl KafkaLog {
         let topics = self.verified_topics(records.iter().map(|record| record.source))?;
         if let Some(record) = records.iter().find(|record| topics.get(record.source).is_none()) {
             let what = format!("the topic of source {}", record.source);
-            return Err(LogError::Unavailable { what, why: "the source has none".to_owned(), help: "try again" });
+            return Err(LogError::Unavailable { what, why: "the source has no topic".to_owned(), help: "try again" });
         }
 
         for (source, name) in topics.iter() {

@@ -53,11 +53,11 @@ const OWN_BROKERS: &str = "use --brokers";
 const OWN_OFFSETS: &str = "featuregrid stores offsets with its state; it does not use committed offsets, and halts a partition instead of resetting it";
 const OWN_GROUP: &str = "partitions are assigned without a consumer group";
 const OWN_COMMITTED: &str = "only committed records are read, so that an aborted transaction changes no value";
-const OWN_END: &str = "it shows a consumer that it has caught up";
+const OWN_END: &str = "consumers need it to detect that they have caught up";
 const OWN_CREATE: &str = "a misspelled topic must be an error, not a new topic";
 const OWN_PRODUCER: &str =
     "producers are idempotent and wait for all replicas, so that an acknowledged record is in the log exactly once";
-const OWN_PARTITION: &str = "records are partitioned as by the Java producer (murmur2 of the key)";
+const OWN_PARTITION: &str = "records are partitioned in the same way as by the Java producer (murmur2 of the key)";
 
 /// Settings that featuregrid reserves, including aliases.
 const RESERVED: &[(&str, &str)] = &[

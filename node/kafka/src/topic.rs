@@ -100,7 +100,7 @@ pub async fn delete_topics(cluster: &KafkaCluster, topics: &[&str]) -> Result<()
     let options = AdminOptions::new().operation_timeout(Some(Duration::from_secs(30)));
     let results = admin.delete_topics(topics, &options).await.map_err(|error| admin.unavailable(what(), &error))?;
     let Some((_, code)) = results.into_iter().find_map(Result::err) else { return Ok(()) };
-    Err(LogError::Unavailable { what: what(), why: code.to_string(), help: "delete them with the tools of Kafka" })
+    Err(LogError::Unavailable { what: what(), why: code.to_string(), help: "delete them with Kafka's tools" })
 }
 
 #[derive(Clone, Copy, Debug)]

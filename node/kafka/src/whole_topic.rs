@@ -56,7 +56,7 @@ pub fn read_newest(
             }
         })?;
         if progressed.elapsed() > PROGRESS_TIMEOUT {
-            let help = "check the brokers, and the topic for a transaction that does not end";
+            let help = "check the brokers, and check the topic for a hanging transaction";
             return Err(LogError::Unavailable {
                 what: format!("the end of `{topic}`"),
                 why: "timeout".to_owned(),

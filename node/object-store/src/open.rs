@@ -46,7 +46,8 @@ pub enum OpenStoreError {
     #[error("{place}: {server} refuses the request ({why}); correct the settings of the store or the server")]
     Refused { place: String, server: String, why: String },
     #[error(
-        "{place}: the certificate of {server} is not accepted ({why}); check its name and dates, and set {} to a PEM file with its authority",
+        "{place}: the certificate of {server} is not accepted ({why}); check its name and dates, and set {} to a PEM \
+         file with its certificate authority",
         .service.authority_variable()
     )]
     Untrusted { place: String, service: BucketService, server: String, why: String },

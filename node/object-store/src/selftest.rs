@@ -104,7 +104,9 @@ pub enum SelftestError {
         what: String,
     },
     #[error(
-        "{place} has stale reads: it returned an object that a write had replaced before. Two nodes could own the same range; use a store with strongly consistent reads, such as S3, without a cache or proxy that delays changes"
+        "{place} has stale reads: it returned an object that a write had already replaced. Two nodes could own the \
+         same range; use a store with strongly consistent reads, such as S3, without a cache or proxy that delays \
+         changes"
     )]
     StaleReads { place: String },
     /// The store did not respond in time.

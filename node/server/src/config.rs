@@ -352,7 +352,8 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
     }
     if keys.is_none() && effective.get("gossip.insecure") != Some("true") {
         return refused(
-            "anybody who reaches the gossip port could take part; set gossip.keys (FEATUREGRID_GOSSIP__KEYS), or use --insecure",
+            "anyone who can reach the gossip port could join the cluster; set gossip.keys \
+             (FEATUREGRID_GOSSIP__KEYS), or use --insecure",
         );
     }
 

@@ -64,14 +64,14 @@ def test_each_bad_credential_is_refused_with_its_own_reason_only_in_the_log(serv
     tokens = {
         "algorithm none": with_algorithm(good, "none", lambda _: b""),
         "algorithm HS256": with_algorithm(good, "HS256", lambda signed: hmac.digest(public_key, signed, "sha256")),
-        "expired": access.jwt("read", exp=now - 120),
+        "JWT has expired": access.jwt("read", exp=now - 120),
         "not valid yet": access.jwt("read", nbf=now + 3000),
         "audience": access.jwt("read", aud="another"),
         "issuer": access.jwt("read", iss=stranger.url),
         "unknown key": access.jwt("read", key=new_key("unpublished")),
         "signature": access.jwt("read", key=new_key("first")),
         "larger than": access.jwt("read", padding="x" * 10_200),
-        "ended on": ended,
+        "expired on": ended,
         "unknown API token": f"fg1_admin_{access.secret()}",
         "no credential": None,
     }
@@ -227,7 +227,7 @@ def test_tokens_of_machines_have_their_own_identities_audiences_and_roles(server
     for name, token in tokens.items():
         assert (node.caller(token).identity(), node.caller(token).read()) == ((name, {"read"}), "allowed")
     assert node.caller(access.jwt(**claims, jti="next")).read() == "limited"
-    assert len(logged(node, "JWTs without `sub`, `client_id` or `azp` are one identity")) == 1
+    assert len(logged(node, "JWTs without `sub`, `client_id` or `azp` are treated as one identity")) == 1
     for client in ("other", None):
         assert node.caller(pool.jwt(aud="scorer", client_id=client)).read() == "unauthenticated"
 

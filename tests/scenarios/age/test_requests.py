@@ -37,7 +37,7 @@ def test_failing_renewal_is_named_and_the_node_recovers(servers):
     roles = RoleService(servers, lifetime=6)
     node = start_node(servers, definitions(), "--store", s3.url).ready()
     roles.is_denying = True
-    until("the log names the cause", lambda: "credentials have expired, and their renewal fails" in node.log())
+    until("the log names the cause", lambda: "credentials have expired, and cannot be renewed" in node.log())
     assert "cannot renew the AWS credentials" in node.log()
 
     roles.is_denying = False

@@ -237,7 +237,7 @@ impl IssuerKeys {
         };
 
         let Some(Value::Array(keys)) = set.get_mut("keys").map(Value::take) else {
-            anyhow::bail!("{issuer}: this is not a JWKS; it has no list `keys`");
+            anyhow::bail!("{issuer}: this is not a JWKS; it has no `keys` list");
         };
         Ok(FetchedKeys { issuer, fetched_micros: clock::wall().0, keys })
     }
@@ -262,7 +262,7 @@ impl IssuerKeys {
 async fn discover(client: &HttpClient, issuer: &str) -> anyhow::Result<Uri> {
     let document = get(client, format!("{}{DISCOVERY}", issuer.trim_end_matches('/')).parse()?, None).await?;
     let named = document["issuer"].as_str().unwrap_or_default();
-    ensure!(named == issuer, "{issuer} calls itself `{named:.200}`; write that as `issuer`, or set `keys`");
+    ensure!(named == issuer, "{issuer} identifies itself as `{named:.200}`; write that as `issuer`, or set `keys`");
     trusted_url(document["jwks_uri"].as_str().unwrap_or_default()).map_err(|why| anyhow!("{issuer}: jwks_uri: {why}"))
 }
 
@@ -275,7 +275,7 @@ async fn get(client: &HttpClient, url: Uri, token: Option<&str>) -> anyhow::Resu
     let exchange = async {
         let reply = client.send(request.body(Bytes::new())?, FETCH_TIMEOUT, REPLY_BYTES_MAX).await?;
         ensure!(reply.status().is_success(), "HTTP {}", reply.status());
-        serde_json::from_slice(reply.body()).context("the answer is not JSON")
+        serde_json::from_slice(reply.body()).context("the response is not JSON")
     };
     exchange.await.with_context(|| url.to_string())
 }

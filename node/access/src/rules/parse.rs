@@ -49,7 +49,7 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
         let token = KnownToken { name: name.value.clone(), end: optional(until, end)? };
         for hash in items(Some(required(hashes, node, "sha256")?)) {
             if let Some(other) = rules.tokens.insert(scalar(hash, sha256)?, token.clone()) {
-                return Err(mistake(hash.at, format!("token `{}` has this hash too; remove one", other.name)));
+                return Err(mistake(hash.at, format!("token `{}` has the same hash; remove one", other.name)));
             }
         }
     }
@@ -89,7 +89,7 @@ fn parse_grant(node: &YamlNode, rules: &mut AccessRules) -> Parsed<AccessGrant> 
 
 fn parse_issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedIssuer> {
     if KINDS.contains(&&*name.value) {
-        return Err(mistake(name.at, format!("`{}` has another meaning in grants; rename the issuer", name.value)));
+        return Err(mistake(name.at, format!("`{}` is reserved in grants; rename the issuer", name.value)));
     }
 
     let [issuer_node, audience, audience_claim, keys_node, ca, proxy, kubernetes] =
@@ -144,8 +144,8 @@ fn parse_issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<Tr
 fn sha256(text: &str) -> Result<Sha256Digest, String> {
     let mut hash = Sha256Digest::default();
     hex::decode_to_slice(text, &mut hash).map_err(|_| match text.starts_with(api_token::PREFIX) {
-        true => "this is the token, not its hash; make a new one with `featuregrid access token NAME`",
-        false => "this is not a SHA-256 of 64 hex digits; `featuregrid access token NAME` prints one",
+        true => "this is the token, not its hash; create a new one with `featuregrid access token NAME`",
+        false => "this is not a SHA-256 hash of 64 hex digits; `featuregrid access token NAME` prints one",
     })?;
     Ok(hash)
 }
@@ -179,7 +179,7 @@ fn parse_subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> 
 /// Parses a grant's `only`, which restricts the grant to some objects and places. The names of objects are also appended to
 /// `granted_names`, so that the node can warn about those that the definitions lack.
 fn parse_scope(node: &YamlNode, granted_names: &mut Vec<GrantedName>) -> Parsed<(ObjectScope, PlaceScope)> {
-    let empty = || mistake(node.at, "`only` names nothing; write, for example, { owner: ads } or { views: [clicks] }");
+    let empty = || mistake(node.at, "`only` is empty; write, for example, { owner: ads } or { views: [clicks] }");
     if node.entries().is_empty() {
         return Err(empty());
     }
@@ -211,7 +211,7 @@ fn topic_pattern(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('*').unwrap_or(text);
     match name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
         true => Ok(text.to_owned()),
-        false => Err("this is not a topic; write its name, or the beginning of several names followed by *".to_owned()),
+        false => Err("this is not a topic; write its name, or a prefix followed by *".to_owned()),
     }
 }
 
@@ -262,7 +262,7 @@ fn explain(problem: &YamlProblem) -> String {
 
 fn unknown<'n>(what: &str, name: &str, known: impl Iterator<Item = &'n str>) -> String {
     if name.starts_with(api_token::PREFIX) {
-        return format!("this is an API token, not the name of a {what}; remove it, and make a new one");
+        return format!("this is an API token, not the name of a {what}; remove it and create a new one");
     }
     let mut known: Vec<&str> = known.collect();
     known.sort_unstable();
@@ -328,7 +328,7 @@ fn scalar<T>(node: &YamlNode, convert: impl Fn(&str) -> Result<T, String>) -> Pa
 
 fn optional<T>(node: Option<&YamlNode>, convert: impl Fn(&str) -> Result<T, String>) -> Parsed<Option<T>> {
     let unless_token = |text: &str| match text.starts_with(api_token::PREFIX) {
-        true => Err("this is an API token; remove it, and make a new one".to_owned()),
+        true => Err("this is an API token; remove it and create a new one".to_owned()),
         false => convert(text),
     };
     node.map(|node| scalar(node, unless_token)).transpose()

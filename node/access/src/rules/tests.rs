@@ -51,7 +51,7 @@ fn mistake_has_its_place_and_the_nearest_name() {
         ("grants: [{ to: 'certificate:a', may: read, limits: { calls: 0/s } }]", "`0` is not a whole number above 0"),
         ("grants: [{ to: 'certificate:a', may: read, limits: { calls: 5 } }]", "`5` is not a rate"),
         ("tokens: { a: { sha256: fg1_secret } }", "this is the token, not its hash"),
-        ("tokens: { a: { sha256: HASH }, b: { sha256: HASH } }", "token `a` has this hash too"),
+        ("tokens: { a: { sha256: HASH }, b: { sha256: HASH } }", "token `a` has the same hash"),
         ("tokens: { a: { sha256: HASH, until: fg1_secret } }", "this is an API token"),
         ("tokens: { a: { sha256: HASH, until: 30.06.2027 } }", "is not a date"),
         ("issuers: { a: { issuer: 'http://login.example', audience: b } }", "1:25: `http://login.example` is not encr"),

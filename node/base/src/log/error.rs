@@ -72,7 +72,8 @@ pub enum LogError {
     },
     /// An offset that was read holds another record now. The partition halts.
     #[error(
-        "{partition} of `{topic}` was truncated and refilled, or the topic was deleted and created again: offset {offset} holds another record than was read; {RESUME_HELP}"
+        "{partition} of `{topic}` was truncated and refilled, or the topic was deleted and created again: offset \
+         {offset} now holds another record instead of the one that was read; {RESUME_HELP}"
     )]
     Replaced { topic: String, partition: PartitionId, offset: Offset },
     /// The topic does not accept a record. Other records of the append may have been written.
@@ -97,7 +98,7 @@ pub enum LogError {
 pub enum RecordRefusal {
     #[error("it is too large; increase `max.message.bytes` of the topic")]
     Size,
-    #[error("its timestamp is out of range; check the clocks and the settings `message.timestamp.*` of the topic")]
+    #[error("its timestamp is out of range; check the clocks and the topic's `message.timestamp.*` settings")]
     Timestamp,
 }
 

@@ -134,7 +134,7 @@ fn supervise(cancellation: &ThreadCancellation, work: &mut dyn FnMut() -> Result
             Err(panic) => describe_panic(&*panic),
         };
         if is_cancelled() {
-            return tracing::warn!(task = kind.name(), error = why, "a task has failed while it stopped");
+            return tracing::warn!(task = kind.name(), error = why, "a task failed while stopping");
         }
 
         let Some(delay) = failures.record(&why) else { return };

@@ -54,7 +54,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             @if let Err(error) = &health { (missing_part("Feature health", error)) }
             @match &usage {
                 Ok(usage) => (notes(&usage.warnings)),
-                Err(error) => (missing_part("The last reads", error)),
+                Err(error) => (missing_part("Recent reads", error)),
             }
             (features::section(query, &definitions, features))
         }
@@ -133,7 +133,7 @@ fn details(definitions: &CurrentDefinitions, selected: LineageBox<'_>, usage: &[
             @if let Some(entry) = usage { (metadata::last_reads(&entry.reads)) }
         }
         @if let Some((_, text)) = excerpt { pre.padded { (text) } }
-        @else { p.empty { "Your rights do not cover its definition." } }
+        @else { p.empty { "Your permissions do not allow you to view this definition." } }
     };
     card(&format!("Definition of the {}", kind.name()), links, content)
 }

@@ -66,7 +66,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         });
     let progress = match moving.len() {
         0 => "No range is moving.".to_owned(),
-        left => format!("{} still to move. An outline is the next owner.", format::count(left as u64)),
+        left => format!("{} still to move. The outline shows the next owner.", format::count(left as u64)),
     };
 
     let content = html! {
@@ -148,13 +148,13 @@ fn squares(ranges: &[Range], marks: &NodeMarks<'_>) -> Markup {
                 @let owner = if range.owner.is_empty() { "no node" } else { &range.owner };
                 span class={ "square " (marks.class("owner", owner))
                     @if let Some(next) = next { " moving " (marks.class("next", next)) } }
-                    title={ (range.range) " on " (owner) @if let Some(next) = next { ", moves to " (next) } } {
+                    title={ (range.range) " on " (owner) @if let Some(next) = next { ", moving to " (next) } } {
                     (marks.mark(owner))
                 }
             }
         }
         @if group_size > 1 {
-            p.empty { "A square stands for " (group_size) " ranges. It shows one that moves, or else the first." }
+            p.empty { "Each square represents " (group_size) " ranges. It shows a moving range if there is one, otherwise the first." }
         }
     }
 }

@@ -71,7 +71,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             }
         }
         (card("Records", reasons(query, &records), record_table(query, &records)))
-        (command("Send them again",
+        (command("Replay these records",
             &format!("featuregrid dlq replay{}", String::from_iter(flags.into_iter().flatten()))))
     };
     Ok(ConsolePage::new("Dead letters", content))

@@ -35,7 +35,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         }
     };
     let content = html! {
-        (heading("Definitions", if is_partial { "Only the objects that your rights cover" } else { "" }))
+        (heading("Definitions", if is_partial { "Only the objects that you have permission to view" } else { "" }))
         p.choices {
             span { "Control index" }
             @for other in listed {

@@ -53,7 +53,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 
     let state = state(query, view, &reply, owner(calls, &reply.range).await, &windows);
     if request.as_of_micros.is_some() {
-        let note = "For a past time only the selected view is shown, because each may need a scan of its events.";
+        let note = "For a past time, only the selected view is shown, because each view may require a scan of its events.";
         return Ok(ConsolePage::new("Entity", html! { (form) (state) (notice(StatusTone::Neutral, note)) }));
     }
 
@@ -116,7 +116,7 @@ fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: DescribedView
     let views: Vec<_> = definitions.views().collect();
     let (views, pager) = paged(query, "views", &views);
     html! {
-        (heading("Entity", "A lookup is no read, so it triggers no sink."))
+        (heading("Entity", "Lookups do not trigger read sinks."))
         p.choices {
             span { "View" }
             @for other in views {

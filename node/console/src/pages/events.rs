@@ -44,7 +44,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     };
 
     let content = html! {
-        (heading("Events", "Decoded under the definitions in force. A decoded event may still be late or a duplicate."))
+        (heading("Events", "Decoded with the current definitions. A decoded event may still be late or a duplicate."))
         p.choices {
             span { "Source" }
             @for name in sources { (choice(&link("events", &[("source", name)]), name == source, name)) }
@@ -93,7 +93,7 @@ fn fields(record: &RecentRecord) -> Markup {
                 }
             }
         }
-        @if record.event_count as usize > record.events.len() { p.quiet { (record.event_count) " events in all" } }
+        @if record.event_count as usize > record.events.len() { p.quiet { (record.event_count) " events in total" } }
         @if !record.explanation.is_empty() { p { (sentence(&record.explanation)) } }
     }
 }

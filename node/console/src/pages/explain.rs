@@ -136,7 +136,7 @@ fn check(query: &PageQuery, check: &ExplainCheck, tile: Option<&v1::ExplainedTil
         "is " b #verdict { (check.verdict) } ": "
         (format::count(check.events)) " events in " (format::count(check.records_read)) " records"
         @if !check.value.is_empty() { " give " (check.value) } ". "
-        @if tile.is_some() { "The value above is that of the whole window. " }
+        @if tile.is_some() { "The value above is for the whole window. " }
         (sentence(&check.reason))
         @if tone == StatusTone::Warning && query.get("scan") != Some("all") {
             " " a href=(query.with("scan", "all").link("")) { "Scan all records" }

@@ -44,7 +44,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             }
             @match &usage {
                 Ok(usage) => (notes(&usage.warnings)),
-                Err(error) => (missing_part("The last reads", error)),
+                Err(error) => (missing_part("Recent reads", error)),
             }
             @match &health {
                 Ok(health) => (health::section(query, health)),

@@ -74,7 +74,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                 @if let Err(error) = &sinks { (missing_part("The state of sinks", error)) }
                 @if let Err(error) = &erasures { (missing_part("Erasures", error)) }
                 @if let Err(error) = &health { (missing_part("Drift", error)) }
-                @if let Err(error) = &own_traffic { (missing_part("The reads and the past lag", error)) }
+                @if let Err(error) = &own_traffic { (missing_part("Read traffic and lag history", error)) }
             }
             (figures(&status))
             @if !traffic.is_empty() { (traffic::section(query, &traffic, nodes.len())) }
@@ -144,7 +144,7 @@ fn backfill(query: &PageQuery, backfill: &BackfillStatus) -> Markup {
         return card(&format!("Repair {}", backfill.control_index), "Marked lookups are being computed again.", nodes);
     }
     let title = format!("Backfill {}", backfill.control_index);
-    card(&title, sentence("Past events are being read. `featuregrid apply --cancel` stops it."), nodes)
+    card(&title, sentence("Past events are being read. `featuregrid apply --cancel` stops the backfill."), nodes)
 }
 
 fn partitions(query: &PageQuery, partitions: &[PartitionStatus], may_operate: bool) -> Markup {
@@ -206,7 +206,7 @@ fn views(query: &PageQuery, node: &str, status: &GetStatusResponse, may_operate:
     // In a cluster, this node may hold only some of the key ranges.
     let is_partial = status.held_ranges < status.ranges;
     let note = html! {
-        @if is_partial { "Applied and duplicate rows are those of " (node) ". " }
+        @if is_partial { "Applied and duplicate rows are counted only on " (node) ". " }
         @if may_operate { a href="entity" { "Recent keys" } }
     };
     card("Views", note, rows)
@@ -286,7 +286,7 @@ fn derived_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
             count(derived.unfilled),
         ]
     });
-    let note = "The last three columns count marked lookups, also those that are repaired.";
+    let note = "The last three columns count marked lookups, including those that have been repaired.";
     html! { @if !sources.is_empty() { (card("Derived sources", note, rows)) } }
 }
 
@@ -298,7 +298,7 @@ fn imports(query: &PageQuery, status: &GetStatusResponse) -> Markup {
             html! { (format::interval(import.from_micros, import.until_micros)) @if import.has_gap { ", with a gap" } };
         [text(&import.source), interval, count(import.rows), or_dash(import.newest_micros.map(format::time))]
     });
-    card("Imports", "The events of these times come from files.", rows)
+    card("Imports", "Events in these intervals were imported from files.", rows)
 }
 
 fn partial_coverage(query: &PageQuery, status: &GetStatusResponse) -> Markup {
@@ -306,5 +306,5 @@ fn partial_coverage(query: &PageQuery, status: &GetStatusResponse) -> Markup {
         let whole = partial.whole_from_micros.map_or_else(|| "the flag stays".to_owned(), format::time);
         [feature_link(&partial.view, &partial.feature), text(whole)]
     });
-    card("Partial coverage", "These features lack the events from before they began.", rows)
+    card("Partial coverage", "These features do not include events from before their coverage began.", rows)
 }

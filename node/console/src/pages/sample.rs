@@ -63,7 +63,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         ]
     });
     let numbers: Vec<_> = values.iter().filter_map(SampledValue::number).collect();
-    let note = "Busy keys are more likely to be among them. Request values are null.";
+    let note = "Busy keys are more likely to be sampled. Request values are null.";
     let content = html! {
         (heading("Sample", feature_link(name.view, name.feature)))
         (card(&format!("The {} most recent keys", values.len()), note, html! { (histogram(&numbers)) (rows) }))

@@ -50,7 +50,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     }
 
     let note = html! {
-        @if let Some(nearest) = nearest { "No name contains " (code(typed)) ". The nearest is " (code(nearest)) "." }
+        @if let Some(nearest) = nearest { "No name contains " (code(typed)) ". The closest match is " (code(nearest)) "." }
         @else if !typed.is_empty() { "Names, descriptions, owners and tags that contain " (code(typed)) }
     };
     let rows = table(query, "names", [Left("Name"), Left("Kind"), Left("Owner"), Wide("About")], &found, |entry| {

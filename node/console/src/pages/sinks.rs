@@ -43,7 +43,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     });
 
     let content = html! {
-        (heading("Sinks", "Each node counts from its start."))
+        (heading("Sinks", "Counts are totals since each node started."))
         div data-live {
             div {
                 @if !reply.unreachable.is_empty() {
@@ -55,7 +55,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                     (notice(tone, html! { "Last error of " (code(&sink.name)) ": " (sentence(&sink.last_error)) }))
                 }
             }
-            @if reply.sinks.is_empty() { p.card.empty { "There is no sink to show." } } @else { .card { (rows) } }
+            @if reply.sinks.is_empty() { p.card.empty { "There are no sinks to show." } } @else { .card { (rows) } }
         }
         (command("Print a record without sending it", "featuregrid sinks show SINK KEY=VALUE"))
     };

@@ -29,7 +29,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     });
 
     let content = html! {
-        (heading("Sources", "The sources of events, and removed objects whose past is still stored."))
+        (heading("Sources", "Event sources, and removed objects whose history is still stored."))
         div data-live {
             div {
                 @for source in sources.iter().filter(|source| !source.problem.is_empty()) {
@@ -37,7 +37,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                     (notice(tone, html! { (code(&source.name)) ": " (sentence(&source.problem)) }))
                 }
             }
-            @if sources.is_empty() { p.card.empty { "There is no source to show." } } @else { .card { (rows) } }
+            @if sources.is_empty() { p.card.empty { "There are no sources to show." } } @else { .card { (rows) } }
         }
         (command("See where a stopped or halted source would continue", "featuregrid sources resume SOURCE --dry-run"))
     };

@@ -30,7 +30,7 @@ impl ConsolePage {
 
     /// The page for a caller who may not see any object of the `kind` that the page is about.
     pub(crate) fn without_rights(title: &str, kind: &str) -> Self {
-        let message = format!("Your rights cover no {kind}. `featuregrid access whoami` shows them.");
+        let message = format!("You do not have access to any {kind}. `featuregrid access whoami` shows your permissions.");
         Self::new(title, html! { (heading(title, "")) p.card.empty { (sentence(&message)) } })
     }
 
@@ -71,7 +71,7 @@ impl ConsolePage {
                     }
                     p #banner role="status" hidden {}
                     main #content { (self.content) }
-                    footer { "The console only reads. Times are UTC." }
+                    footer { "The console is read-only. Times are UTC." }
                 }
             }
         };

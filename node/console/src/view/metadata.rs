@@ -51,7 +51,7 @@ fn tags(metadata: &Metadata) -> Markup {
 /// Renders the last reads as an item of a `dl.facts` list.
 pub(crate) fn last_reads(reads: &[LastRead]) -> Markup {
     let lines = html! {
-        @if reads.is_empty() { span.quiet { "No read is known." } }
+        @if reads.is_empty() { span.quiet { "No reads recorded." } }
         @for read in reads { p { (format::ago(read.time_micros)) " by " (code(&read.identity)) } }
     };
     fact("Last read", lines)

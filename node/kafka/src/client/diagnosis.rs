@@ -104,11 +104,11 @@ pub(crate) fn help_for(code: Code) -> &'static str {
         Code::ClusterAuthorizationFailed => "allow this user IdempotentWrite on the cluster",
         Code::Authentication | Code::SaslAuthenticationFailed => "correct the credentials in kafka.settings",
         Code::BadMessage | Code::BadCompression | Code::InvalidMessage => {
-            "the records are damaged; if this lasts, make another replica the leader of the partition"
+            "the records are damaged; if this persists, make another replica the leader of the partition"
         }
         Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => "restore the replicas of the topic",
         code if is_about_connection(code) => {
-            "check that the brokers run, and that --brokers and security.protocol are right"
+            "check that the brokers are running, and that --brokers and security.protocol are correct"
         }
         _ => "check the brokers and their logs",
     }

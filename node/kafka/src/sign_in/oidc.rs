@@ -45,7 +45,7 @@ impl OidcIssuer {
     pub(super) fn of(settings: &KafkaSettings) -> anyhow::Result<Self> {
         let url = required(settings, "sasl.oauthbearer.token.endpoint.url")?.parse::<Uri>().ok();
         let url = url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
-        let url = url.context("sasl.oauthbearer.token.endpoint.url is no URL; write https://HOST/PATH")?;
+        let url = url.context("sasl.oauthbearer.token.endpoint.url is not a URL; write https://HOST/PATH")?;
 
         let grant = settings.get("sasl.oauthbearer.grant.type").unwrap_or(CLIENT_CREDENTIALS);
         let mut form = vec![("grant_type", grant)];
@@ -89,7 +89,7 @@ impl OidcIssuer {
         let reason: Vec<_> = ["error", "error_description"].iter().filter_map(|name| body[name].as_str()).collect();
         ensure!(reply.status().is_success(), "{} {:.300}", reply.status(), reason.join(": "));
 
-        let value = body["access_token"].as_str().context("the answer has no access_token")?;
+        let value = body["access_token"].as_str().context("the response has no access_token")?;
         // Some issuers write the number as text.
         let seconds = body["expires_in"].to_string().trim_matches('"').parse::<u32>().ok();
         BearerToken::new(value.to_owned(), seconds.map(|seconds| sent_at + Span::seconds(seconds.into())))

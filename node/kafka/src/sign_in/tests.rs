@@ -46,7 +46,7 @@ fn settings_that_cannot_work_name_the_remedy() {
         (settings(""), "oidc, aws_msk_iam or file"),
         (settings("method=file"), "sasl.oauthbearer.file"),
         (settings("method=file file=a extensions=cluster"), "`cluster` is invalid"),
-        (settings("method=oidc token.endpoint.url=issuer"), "is no URL"),
+        (settings("method=oidc token.endpoint.url=issuer"), "is not a URL"),
         (settings("method=oidc token.endpoint.url=http://127.0.0.1:1 client.id=a"), "client.secret"),
     ] {
         let error = TokenSource::start("", &settings).unwrap_err().to_string();

@@ -56,7 +56,7 @@ pub(super) trait BucketApi: Debug + Send + Sync {
 
     /// Deletes several objects in few requests, or fails if the service cannot do that.
     async fn delete_batch(&self, _names: &[String]) -> Result<(), RequestFailure> {
-        Err(RequestFailure::permanent("the service has no batch deletes"))
+        Err(RequestFailure::permanent("the service does not support batch deletes"))
     }
 }
 

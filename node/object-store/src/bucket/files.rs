@@ -200,7 +200,7 @@ impl UserBucket {
         let mut download = tokio::time::timeout(idle_timeout, response).await??;
         // Some proxies announce no length. The body must have that of the range in any case.
         if *download.length.get_or_insert(length) != length {
-            return Err(RequestFailure::transient(format!("the server sends {:?} of {length} bytes", download.length)));
+            return Err(RequestFailure::transient(format!("the server sent {:?} of {length} bytes", download.length)));
         }
         receive(download, length, idle_timeout).await
     }

@@ -15,7 +15,7 @@ use super::{BucketStore, RequestFailure, retry};
 pub(super) fn etag(text: Option<&str>) -> Result<ObjectEtag, RequestFailure> {
     match text {
         Some(text) if !text.is_empty() => Ok(ObjectEtag(text.trim_matches('"').to_owned())),
-        _ => Err(RequestFailure::transient("the server named no etag")),
+        _ => Err(RequestFailure::transient("the server returned no ETag")),
     }
 }
 

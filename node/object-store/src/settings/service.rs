@@ -38,14 +38,14 @@ impl BucketName {
     /// Returns the service's rule for names if this name breaks it.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         let (length_max, punctuation, rule) = match self.service {
-            BucketService::S3 => (63, ".-", "a bucket's name has 3 to 63 of the characters a-z, 0-9, `.` and `-`"),
+            BucketService::S3 => (63, ".-", "a bucket name must have 3 to 63 characters from a-z, 0-9, `.` and `-`"),
             BucketService::Google => {
-                (222, ".-_", "a bucket's name has 3 to 222 of the characters a-z, 0-9, `.`, `-` and `_`")
+                (222, ".-_", "a bucket name must have 3 to 222 characters from a-z, 0-9, `.`, `-` and `_`")
             }
             BucketService::Azure => (
                 63,
                 "-",
-                "a container's name has 3 to 63 of the characters a-z, 0-9 and `-`, and the account belongs in \
+                "a container name must have 3 to 63 characters from a-z, 0-9 and `-`, and the account belongs in \
                  AZURE_STORAGE_ACCOUNT_NAME",
             ),
         };
@@ -130,7 +130,7 @@ impl BucketService {
 
     pub(crate) fn rights_to_read(self) -> &'static str {
         match self {
-            Self::S3 => "the rights s3:ListBucket and s3:GetObject",
+            Self::S3 => "the permissions s3:ListBucket and s3:GetObject",
             Self::Google => "the role roles/storage.objectViewer",
             Self::Azure => "the role Storage Blob Data Reader",
         }
@@ -138,7 +138,7 @@ impl BucketService {
 
     pub(crate) fn rights_to_write(self) -> &'static str {
         match self {
-            Self::S3 => "the right s3:PutObject",
+            Self::S3 => "the permission s3:PutObject",
             Self::Google => "the role roles/storage.objectUser",
             Self::Azure => "the role Storage Blob Data Contributor",
         }
@@ -146,7 +146,7 @@ impl BucketService {
 
     pub(crate) fn rights_to_delete(self) -> &'static str {
         match self {
-            Self::S3 => "the right s3:DeleteObject",
+            Self::S3 => "the permission s3:DeleteObject",
             Self::Google | Self::Azure => self.rights_to_write(),
         }
     }

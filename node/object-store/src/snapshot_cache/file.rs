@@ -169,7 +169,7 @@ impl PartFile {
             Ok(()) => {
                 let was_failing = state.failed.take().is_some();
                 if was_failing {
-                    tracing::info!("the snapshot cache is written again");
+                    tracing::info!("the snapshot cache is writable again");
                 }
                 for (entry, key, _) in new {
                     state.hold(key.clone(), entry);

@@ -8,8 +8,8 @@ use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
 /// The maximum nesting: sections, their keys, and the keys of a table such as `kafka.settings`.
 const DEPTH_MAX: usize = 3;
-const TOO_DEEP: &str = "this is nested too deep; a configuration consists of sections with keys";
-const NO_LISTS: &str = "lists are not supported; separate several values by commas";
+const TOO_DEEP: &str = "this is nested too deeply; a configuration consists of sections with keys";
+const NO_LISTS: &str = "lists are not supported; separate multiple values with commas";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ConfigEntry {

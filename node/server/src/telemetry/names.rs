@@ -99,13 +99,14 @@ pub const FIELDS_BAD: MetricDescriptor = counter(
 pub const FIELDS_ROUNDED: MetricDescriptor = counter(
     "featuregrid_fields_rounded_total",
     &["source", "field"],
-    "Numbers that had more digits after the point than their declared type",
+    "Numbers that had more decimal places than their declared type allows",
 );
 /// Paths that did not occur.
 pub const FIELDS_ABSENT: MetricDescriptor = counter(
     "featuregrid_fields_absent_total",
     &["source", "field"],
-    "Events and rows that lacked the path of a field, as after a renamed column. An explicit null is not counted",
+    "Events and rows in which a field's path was missing, for example after a column was renamed. An explicit null \
+     is not counted",
 );
 /// Late records.
 pub const EVENTS_LATE: MetricDescriptor = counter(
@@ -136,16 +137,16 @@ pub const VIEW_CPU: MetricDescriptor = MetricDescriptor {
     ..counter(
         "featuregrid_view_cpu_seconds_total",
         &["view", "work"],
-        "CPU time of a view by work: ingest (its filters, expressions and windows) or read. An estimate from one in 512 \
-         rows and entities",
+        "CPU time of a view by work: ingest (its filters, expressions and windows) or read. Estimated from a sample \
+         of one in 512 rows and entities",
     )
 };
 /// Freshness.
 pub const EVENT_TO_FEATURE: MetricDescriptor = seconds(
     "featuregrid_event_to_feature_seconds",
     &[],
-    "Time from an event's timestamp until reads of this node see it; events that were in the log at the start are \
-     not measured",
+    "Time from an event's timestamp until reads of this node see it; events that were in the log at startup are not \
+     measured",
 );
 /// Time per stage.
 pub const STAGE: MetricDescriptor = seconds(
@@ -165,21 +166,22 @@ pub const READ: MetricDescriptor = seconds(
 pub const READS_REFUSED: MetricDescriptor = counter(
     "featuregrid_reads_refused_total",
     &["reason"],
-    "Reads of clients and peers that the node has refused or dropped, by reason: full, deadline, memory, too_large, slow_client or expired",
+    "Reads from clients and peers that the node has refused or dropped, by reason: full, deadline, memory, \
+     too_large, slow_client or expired",
 );
 /// The use of `serve.max_reads`.
 pub const READS_IN_FLIGHT: MetricDescriptor =
-    gauge("featuregrid_reads_in_flight", &[], "Reads that run or wait; a large request counts as several");
+    gauge("featuregrid_reads_in_flight", &[], "Running or queued reads; a large request counts as several");
 /// The use of the memory for replies.
 pub const REPLY_BYTES: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
-    ..gauge("featuregrid_reply_bytes", &[], "Memory of the replies that are being built or sent")
+    ..gauge("featuregrid_reply_bytes", &[], "Memory used by replies that are being built or sent")
 };
 /// Pushes.
 pub const PUSH: MetricDescriptor = seconds(
     "featuregrid_push_seconds",
     &["outcome"],
-    "Time from a push until reads see its event, by outcome as for reads",
+    "Time from a push until reads see its event, with the same outcomes as for reads",
 );
 /// Requests with events over HTTP.
 pub const HTTP_EVENT_REQUESTS: MetricDescriptor = counter(
@@ -221,7 +223,7 @@ pub const CONSUMER_LAG: MetricDescriptor = gauge(
 );
 /// Halted partitions.
 pub const PARTITIONS_HALTED: MetricDescriptor =
-    gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` have the reason");
+    gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` show the reason");
 pub const SCHEMAS: MetricDescriptor = gauge(
     "featuregrid_schemas",
     &["state"],
@@ -231,12 +233,12 @@ pub const SCHEMAS: MetricDescriptor = gauge(
 pub const OBSTACLE: MetricDescriptor = gauge(
     "featuregrid_obstacle",
     &["cause"],
-    "1 while the node waits for something; `featuregrid status` and /readyz have the details",
+    "1 while the node is waiting for something; `featuregrid status` and /readyz show the details",
 );
 pub const TASK_FAILURES: MetricDescriptor = counter(
     "featuregrid_task_failures_total",
     &["task"],
-    "Panics and errors of work in the background. Each restarts its task or ends the node; the log has the reason",
+    "Panics and errors in background tasks. Each one restarts its task or stops the node; the log shows the reason",
 );
 /// Paused ingest.
 pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
@@ -282,7 +284,7 @@ pub const MEMORY_LIMIT: MetricDescriptor =
 /// The limit that would end a pause.
 pub const MEMORY_NEEDED: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
-    ..gauge("featuregrid_memory_needed_bytes", &[], "While the node waits for memory, the limit that it needs; else 0")
+    ..gauge("featuregrid_memory_needed_bytes", &[], "The memory limit that the node needs while it is waiting for memory; otherwise 0")
 };
 /// Entities.
 pub const ACTORS: MetricDescriptor = gauge(
@@ -307,7 +309,7 @@ pub const RANGES: MetricDescriptor = gauge(
     "featuregrid_ranges",
     &["state"],
     "Key ranges of this node by state: owned, held (replicas that serve reads, owned ranges included) or coming \
-     (replicas that are restored or catch up)",
+     (replicas that are being restored or are catching up)",
 );
 /// Ownership changes.
 pub const RANGE_MOVES: MetricDescriptor = counter(
@@ -318,7 +320,7 @@ pub const RANGE_MOVES: MetricDescriptor = counter(
 pub const EFFECTS_REFUSED: MetricDescriptor = counter(
     "featuregrid_effects_refused_total",
     &[],
-    "Writes of snapshots and manifests that were not sent because the lease had ended since they were decided",
+    "Snapshot and manifest writes that were not sent because the lease ended after they were scheduled",
 );
 pub const FEED_EVENTS: MetricDescriptor = counter(
     "featuregrid_feed_events_total",
@@ -348,7 +350,8 @@ pub const LEASE_VALID: MetricDescriptor =
 pub const LEASE_ASKED: MetricDescriptor = counter(
     "featuregrid_lease_asked_total",
     &[],
-    "Questions of other nodes whether this one still runs; if it keeps rising, gossip between the nodes is disturbed",
+    "Liveness queries from other nodes about this node; if the count keeps rising, gossip between the nodes is \
+     disrupted",
 );
 pub const RELOADED: MetricDescriptor =
     counter("featuregrid_reloaded_entities_total", &[], "Evicted entities that were brought back into memory");
@@ -365,22 +368,23 @@ pub const MERGED_TILES: MetricDescriptor = counter(
 pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
     "featuregrid_retractions_unmatched_total",
     &[],
-    "Changed rows whose earlier version was not in a view; above 0, that view is wrong",
+    "Changed rows whose earlier version was not in a view; if above 0, that view is incorrect",
 );
 pub const PARTITION_COPIES: MetricDescriptor = counter(
     "featuregrid_partition_copies_total",
     &["source"],
-    "Repeated events in another partition, which count twice; a sample, with one for each key of the event",
+    "Duplicate events that arrived in a different partition and are counted twice; sampled, and incremented once for \
+     each key of the event",
 );
 pub const LOG_UNVERIFIED: MetricDescriptor = counter(
     "featuregrid_log_unverified_total",
     &[],
-    "Starts in a partition that could not compare the last record with the log, because it is from before format \
-     level 3, or retention or compaction has removed it",
+    "Times that reading of a partition started without verifying the last record against the log, because the record \
+     predates format level 3, or retention or compaction has removed it",
 );
 /// Definitions in force.
 pub const CONTROL_INDEX: MetricDescriptor =
-    gauge("featuregrid_control_index", &[], "Number of the definitions in force");
+    gauge("featuregrid_control_index", &[], "Control index of the definitions currently in effect");
 /// Object store requests.
 pub const STORE_REQUESTS: MetricDescriptor = counter(
     "featuregrid_store_requests_total",
@@ -419,26 +423,27 @@ pub const PARTS_KEPT: MetricDescriptor = MetricDescriptor {
 pub const SNAPSHOT_AGE: MetricDescriptor = gauge(
     "featuregrid_snapshot_age_seconds",
     &[],
-    "Age of the oldest snapshot of the owned ranges: after a crash, the log is read from there",
+    "Age of the oldest snapshot of the owned ranges: after a crash, the log is replayed from that point",
 );
 /// Snapshots.
 pub const SNAPSHOTS: MetricDescriptor = counter(
     "featuregrid_snapshots_total",
     &["kind"],
-    "Snapshots of ranges by kind: base, delta, quiet (range without new rows, only its offsets are stored) or \
-     failed (is retried)",
+    "Snapshots of ranges by kind: base, delta, quiet (range without new rows, only its offsets are stored) or failed \
+     (will be retried)",
 );
 pub const SNAPSHOT_TIME: MetricDescriptor = seconds(
     "featuregrid_snapshot_seconds",
     &[],
-    "Time for a base or a delta of one range, from the start of its scan until it is committed in the object store",
+    "Time to write a base or a delta of one range, from the start of its scan until it is committed in the object \
+     store",
 );
 /// Size of snapshots.
 pub const SNAPSHOT_BYTES: MetricDescriptor =
     counter("featuregrid_snapshot_bytes_total", &[], "Bytes of bases and deltas");
 /// Pending uploads.
 pub const SNAPSHOT_DEBT: MetricDescriptor =
-    gauge("featuregrid_snapshot_debt_bytes", &[], "Bytes of encoded snapshot parts that wait for their upload");
+    gauge("featuregrid_snapshot_debt_bytes", &[], "Bytes of encoded snapshot parts waiting to be uploaded");
 /// Archived events.
 pub const HISTORY_EVENTS: MetricDescriptor =
     counter("featuregrid_history_events_total", &[], "Events written to the event history");
@@ -455,7 +460,7 @@ pub const HISTORY_LAG: MetricDescriptor = gauge(
 );
 /// Whether a backfill runs. At the *switch*, the backfilled state begins to be served.
 pub const BACKFILL_RUNNING: MetricDescriptor =
-    gauge("featuregrid_backfill_running", &[], "1 from the beginning of a backfill or an import to its switch");
+    gauge("featuregrid_backfill_running", &[], "1 from the start of a backfill or an import until the switch to its results");
 /// Progress of the backfill.
 pub const BACKFILL_RECORDS: MetricDescriptor = gauge(
     "featuregrid_backfill_records",
@@ -466,7 +471,8 @@ pub const BACKFILL_RECORDS: MetricDescriptor = gauge(
 pub const HISTORY_MISSING: MetricDescriptor = counter(
     "featuregrid_history_missing_total",
     &[],
-    "Offsets that the topic deleted before they were in the event history; above 0, raise the retention of the topic",
+    "Offsets that the topic deleted before they were in the event history; if above 0, raise the retention of the \
+     topic",
 );
 /// Limit of pending uploads.
 pub const SNAPSHOT_DEBT_MAX: MetricDescriptor = MetricDescriptor {
@@ -489,17 +495,17 @@ pub const STALENESS: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_staleness_seconds",
         &["source"],
-        "Upper bound for the age of the state: for this time the log may have held events of the source that are \
-         not applied; grows while a partition is halted",
+        "Upper bound on the age of the state: how long the log may have held unapplied events of the source; grows \
+         while a partition is halted",
     )
 };
 /// Records read at the start.
 pub const RECOVERY_RECORDS: MetricDescriptor =
-    gauge("featuregrid_recovery_records", &[], "Records read from the log at the start to catch up from the snapshots");
+    gauge("featuregrid_recovery_records", &[], "Records read from the log at startup to catch up from the snapshots");
 /// The time to apply the records that `RECOVERY_RECORDS` counts.
 pub const RECOVERY_TIME: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
-    ..gauge("featuregrid_recovery_seconds", &[], "Time from the start until these records were applied, or until now")
+    ..gauge("featuregrid_recovery_seconds", &[], "Time from startup until the catch-up records were applied, or until now if the node is still catching up")
 };
 pub const CLOCK_OFFSET: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -536,68 +542,68 @@ pub const SINK_LAG: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_sink_lag_seconds",
         &["sink"],
-        "For how long the log has held events that a sink has not delivered",
+        "How long the log has held events that a sink has not delivered",
     )
 };
 pub const SINK_BUFFER: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
-    ..gauge("featuregrid_sink_buffer_bytes", &["sink"], "Memory of the records that wait for a model or a destination")
+    ..gauge("featuregrid_sink_buffer_bytes", &["sink"], "Memory used by records waiting for a model or a destination")
 };
 pub const SINK_REQUEST: MetricDescriptor =
     seconds("featuregrid_sink_request_seconds", &["sink"], "Time to deliver one batch of records");
 pub const SINK_RETRIES: MetricDescriptor =
-    counter("featuregrid_sink_retries_total", &["sink"], "Failed attempts at a destination or a model");
+    counter("featuregrid_sink_retries_total", &["sink"], "Failed attempts to call a destination or a model");
 pub const SINK_STOPPED: MetricDescriptor =
-    gauge("featuregrid_sink_stopped", &["sink"], "1 while the last attempt at a destination or a model has failed");
+    gauge("featuregrid_sink_stopped", &["sink"], "1 if the most recent attempt to call a destination or a model failed");
 pub const SINK_HOLDS_INGEST: MetricDescriptor =
-    gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while events of a backlog wait for a sink");
+    gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while a backlog of events is waiting for a sink");
 pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
 
 // Tables. Each is reported by the node that runs its loader, which copies the table's source to the object store.
 pub const TABLE_STATE: MetricDescriptor = gauge(
     "featuregrid_table_state",
     &["table", "state"],
-    "1 for the state of a loader that this node runs: `loading`, `ready`, `waiting` or `refused`",
+    "1 for the current state of a table loader that this node runs: `loading`, `ready`, `waiting` or `refused`",
 );
 /// The lag of a table's loader.
 pub const TABLE_LAG: MetricDescriptor = gauge(
     "featuregrid_table_lag_seconds",
     &["table"],
-    "How long ago that loader was at the end of its source, without the `check` of files",
+    "Time since a table's loader was last at the end of its source, excluding the `check` interval for files",
 );
 /// The rows of a table's last load.
 pub const TABLE_LOAD_ROWS: MetricDescriptor = gauge(
     "featuregrid_table_load_rows",
     &["table", "outcome"],
-    "Rows of its last load that read something new: `loaded`, `changed`, `deleted`, `rejected` or `incomplete`",
+    "Rows in a table's most recent load that read new data: `loaded`, `changed`, `deleted`, `rejected` or `incomplete`",
 );
 pub const TABLE_STALE_ROWS: MetricDescriptor = gauge(
     "featuregrid_table_stale_rows",
     &["table"],
-    "Rows of its table that stay although their file is gone or their new row is rejected",
+    "Table rows that are still served although their file was removed or their replacement was rejected",
 );
 
 // Derived sources, which add looked-up fields to the events of a parent source.
 pub const DERIVED_RECORDS: MetricDescriptor = gauge(
     "featuregrid_derived_records",
     &["source", "outcome"],
-    "Records of the parent that a derived source has `copied` or `refused` since it began. Equal on all nodes",
+    "Records of the parent that a derived source has `copied` or `refused` since it began. The same on all nodes",
 );
 /// The approximate lookups of a derived source.
 pub const DERIVED_MARKED_LOOKUPS: MetricDescriptor = gauge(
     "featuregrid_derived_marked_lookups",
     &["source", "mark"],
-    "Its approximate lookups since it began, repaired or not: `later`, `rounded` or `unfilled`",
+    "Approximate lookups of a derived source since it began, repaired or not: `later`, `rounded` or `unfilled`",
 );
 pub const DERIVED_NEEDS_REPAIR: MetricDescriptor = gauge(
     "featuregrid_derived_needs_repair",
     &["source"],
-    "1 while it has approximate lookups that no repair has replaced",
+    "1 while a derived source has approximate lookups that no repair has replaced",
 );
 pub const DERIVED_LAG: MetricDescriptor = gauge(
     "featuregrid_derived_lag_seconds",
     &["source"],
-    "How far its views on this node are behind the topic of its parent",
+    "How far a derived source's views on this node lag behind its parent's topic",
 );
 
 pub const ERASURE_PENDING: MetricDescriptor =
@@ -615,7 +621,7 @@ pub const JANITOR_DELETED: MetricDescriptor = counter(
 pub const JANITOR_SWEEPS: MetricDescriptor = counter(
     "featuregrid_janitor_sweeps_total",
     &["kind", "outcome"],
-    "Searches for old objects that have completed or failed. Only the owner of the first range runs them",
+    "Completed or failed cleanup sweeps for old objects. Only the owner of the first range runs them",
 );
 pub const LOCAL_LOG_DELETED: MetricDescriptor = counter(
     "featuregrid_local_log_deleted_records_total",
@@ -638,12 +644,13 @@ pub const FEATURE_DRIFT: MetricDescriptor = gauge(
 pub const FEATURE_MISSING: MetricDescriptor = gauge(
     "featuregrid_feature_missing_ratio",
     &["view", "feature"],
-    "Share of these values that are null or a default. Absent if none was served",
+    "Share of the values served in this hour and the previous one that are null or a default. Absent if none was \
+     served",
 );
 pub const HEALTH_DROPPED: MetricDescriptor = counter(
     "featuregrid_health_dropped_total",
     &[],
-    "Sampled rows that feature health lacks, because its queue was full",
+    "Sampled rows that feature health dropped because its queue was full",
 );
 
 pub const ACCESS: MetricDescriptor = counter(
@@ -652,7 +659,7 @@ pub const ACCESS: MetricDescriptor = counter(
     "With access.file: calls by port (grpc, feast, metrics), the role that they need (or none), and outcome: allowed, unauthenticated, denied, limited, undecided if an issuer's keys are missing, or unaudited if the audit log cannot be written",
 );
 pub const ACCESS_LIMITED: MetricDescriptor =
-    counter("featuregrid_access_limited_total", &["grant"], "Calls beyond the limits of a grant, by its `to`");
+    counter("featuregrid_access_limited_total", &["grant"], "Calls that exceeded the limits of a grant, by the grant's `to`");
 pub const ACCESS_KEYS_AGE: MetricDescriptor = gauge(
     "featuregrid_access_keys_age_seconds",
     &["issuer"],
@@ -661,7 +668,7 @@ pub const ACCESS_KEYS_AGE: MetricDescriptor = gauge(
 pub const ACCESS_FILE_VALID: MetricDescriptor = gauge(
     "featuregrid_access_file_valid",
     &[],
-    "0 while access.file is missing or has a mistake, so that earlier rules are in force; else 1",
+    "0 while access.file is missing or invalid, so that the previous rules remain in effect; otherwise 1",
 );
 
 /// Renders all metrics as the Markdown table in the manual.

@@ -88,7 +88,7 @@ fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &Fe
         health.served.iter().flat_map(|summary| summary.statuses.iter().chain(&summary.flags)).collect();
     statuses.sort();
     let title = match health.measure.as_str() {
-        "text" => "Distribution of texts by hash",
+        "text" => "Distribution of strings by hash",
         "length" => "Distribution of lengths",
         "norm" => "Distribution of norms",
         _ => "Distribution",

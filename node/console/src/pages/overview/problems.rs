@@ -65,11 +65,11 @@ impl ProblemList {
             self.add(Bad, format!("{name} has paused consumption; `featuregrid status` shows its memory"));
         }
         if status.durability.is_some_and(|durability| durability.alarm) {
-            self.add(Bad, format!("The snapshots of {name} fail; check the object store"));
+            self.add(Bad, format!("Snapshots are failing on {name}; check the object store"));
         }
         if let Some(history) = status.history.filter(|history| history.missing > 0) {
             let offsets = format::count(history.missing);
-            self.add(Warning, format!("The event history lacks {offsets} offsets; raise the retention of the topic"));
+            self.add(Warning, format!("The event history is missing {offsets} offsets; raise the retention of the topic"));
         }
         if let Some(backfill) = status.backfill.as_ref().filter(|backfill| backfill.state == "failed") {
             self.add(Bad, format!("Backfill {} has failed: {}", backfill.control_index, backfill.failure));
@@ -81,12 +81,12 @@ impl ProblemList {
         for id in &status.schema_conflicts {
             self.add(
                 Warning,
-                format!("The registry now has another schema for id {id}; the stored one stays in force"),
+                format!("The registry now has a different schema for id {id}; the stored one stays in force"),
             );
         }
         for source in &status.stopped_sources {
             let remedy = format!("`featuregrid sources resume {source}` reads it again");
-            self.add(Bad, format!("Source `{source}` is stopped, and its values grow stale; {remedy}"));
+            self.add(Bad, format!("Source `{source}` is stopped, and its values are becoming stale; {remedy}"));
         }
         for source in &status.truncated_sources {
             let remedy = format!("`featuregrid import {source} FILES --until TIME` adds their events");
@@ -114,7 +114,7 @@ impl ProblemList {
         for sink in sinks {
             let state = match sink.state.as_str() {
                 "stopped" => "has stopped",
-                "holding_ingest" => "holds up ingest",
+                "holding_ingest" => "is blocking ingest",
                 _ => continue,
             };
             self.add(Bad, format!("Sink `{}` {state}; `featuregrid sinks` shows its last error", sink.name));
@@ -154,7 +154,7 @@ impl ProblemList {
             self.messages.iter().take(PROBLEMS_MAX).partition(|(tone, _)| *tone < Neutral);
         html! {
             @if serious.is_empty() && self.drift.is_none() {
-                (notice(Good, "All nodes answer, and none waits for anything."))
+                (notice(Good, "All nodes are responding, and none is waiting for anything."))
             }
             @for (tone, message) in serious { (notice(*tone, sentence(message))) }
             @if let Some(drift) = &self.drift { (notice(Warning, drift)) }

@@ -22,7 +22,7 @@ pub(super) fn section(query: &PageQuery, replies: &[&GetTrafficResponse], nodes:
     html! {
         .columns {
             @if !reads.is_empty() { (card("Reads", html! { "In the last minute" (scope) }, read_figures(&reads))) }
-            (card("Lag", html! { "The highest of each minute" (scope) }, lag(query, replies)))
+            (card("Lag", html! { "Maximum per minute" (scope) }, lag(query, replies)))
         }
     }
 }
@@ -33,11 +33,11 @@ fn read_figures(nodes: &[ReadTraffic]) -> Markup {
     let rate = nodes.iter().map(|node| node.count as f64 / node.seconds.max(1.0)).sum();
     let all = sum(|node| node.count);
     let errors = |label, count: u64| {
-        figure(label, format::count(count), format!("{} of all", format::percent(count as f64 / all.max(1) as f64)))
+        figure(label, format::count(count), format!("{} of all reads", format::percent(count as f64 / all.max(1) as f64)))
     };
     html! {
         dl #reads.figures {
-            (figure("Rate", format!("{}/s", format::estimate(rate)), format!("{} in all", format::count(all))))
+            (figure("Rate", format!("{}/s", format::estimate(rate)), format!("{} in total", format::count(all))))
             (figure("Latency p99", slowest(|node| node.latency_micros_p99), html! {
                 "p50 " (slowest(|node| node.latency_micros_p50)) @if nodes.len() > 1 { ", on the slowest node" }
             }))

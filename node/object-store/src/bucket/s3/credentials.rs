@@ -69,7 +69,7 @@ impl LatestCredentials {
         let has_expired = self.credentials.expiry().is_some_and(|expiry| expiry <= now);
         match &self.failure {
             Some(failure) if has_expired => Err(CredentialsError::provider_error(format!(
-                "the AWS credentials have expired, and their renewal fails: {failure}"
+                "the AWS credentials have expired, and cannot be renewed: {failure}"
             ))),
             _ => Ok(self.credentials.clone()),
         }

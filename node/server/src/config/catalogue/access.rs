@@ -7,22 +7,23 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.file",
         kind: SettingKind::Text,
         default: None,
-        meaning: "File with the issuers, API tokens and grants that decide who may do what on the ports for clients. \
-            It is read again each second. Without it, every caller may do everything.",
+        meaning: "File with the issuers, API tokens and grants that control access to the client ports. The file is \
+            reloaded every second. Without it, every caller has full access.",
         range: "path of a YAML file",
         flag: Some(SettingFlag {
             name: "--access",
             value_name: "FILE",
             group: FlagGroup::Serve,
-            help: "File that decides who may do what; turns access control on",
+            help: "File with access rules; enables access control",
         }),
     },
     SettingSpec {
         name: "access.audit",
         kind: SettingKind::Text,
         default: Some("log"),
-        meaning: "Where the node records refusals, and the calls that need the role define, operate or erase. If it \
-            cannot write the file, it refuses those calls. You can rename the file at any time.",
+        meaning: "Where the node records refused calls, and calls that require the define, operate or erase role. If \
+            the node cannot write the file, it refuses the calls that require these roles. You can rename the file \
+            at any time.",
         range: "log, off, or the path of a file; needs access.file",
         flag: Some(SettingFlag {
             name: "--access-audit",
@@ -35,22 +36,22 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.insecure",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Accept credentials without TLS on other addresses than loopback. For a node behind a proxy that \
-            ends TLS.",
+        meaning: "Accept credentials without TLS on non-loopback addresses. Use this for a node behind a proxy that \
+            terminates TLS.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--access-insecure",
             value_name: "ACCESS_INSECURE",
             group: FlagGroup::Serve,
-            help: "Accept credentials without TLS, also from the network",
+            help: "Accept credentials without TLS, even over the network",
         }),
     },
     SettingSpec {
         name: "access.service_account",
         kind: SettingKind::Text,
         default: Some("/var/run/secrets/kubernetes.io/serviceaccount"),
-        meaning: "Folder with the files token and ca.crt, with which the node fetches the keys of an issuer that has \
-            `kubernetes: true`.",
+        meaning: "Folder that contains the files token and ca.crt, which the node uses to fetch the keys of an \
+            issuer that has `kubernetes: true`.",
         range: "path of a folder",
         flag: Some(SettingFlag {
             name: "--access-service-account",

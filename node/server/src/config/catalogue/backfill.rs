@@ -9,8 +9,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "backfill.rate",
         kind: SettingKind::Count(1, 1_000_000_000),
         default: None,
-        meaning: "Records per second that this node reads for a backfill or an import. If it is not set, a backfill uses \
-        the processor time that reads and live ingest leave.",
+        meaning: "Records per second that this node reads for a backfill or an import. If it is not set, a backfill \
+            uses the CPU time left over from reads and live ingest.",
         range: "1 to 1000000000",
         flag: Some(SettingFlag {
             name: "--backfill-rate",
@@ -23,28 +23,29 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "backfill.repair",
         kind: SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(6 * 3600)),
         default: Some("1m"),
-        meaning: "The first pause between two repairs of a derived source, which replace its approximate lookups. It \
-            doubles up to 6h while new ones appear. With off, their flags stay until `apply --refill`.",
+        meaning: "Initial delay between repairs of a derived source. A repair replaces approximate lookups. The \
+            delay doubles, up to 6h, while new approximate lookups keep appearing. With off, their flags remain \
+            until you run `apply --refill`.",
         range: "1s to 6h, or off",
         flag: Some(SettingFlag {
             name: "--backfill-repair",
             value_name: "PAUSE",
             group: FlagGroup::Serve,
-            help: "The first pause between two repairs of a derived source, or off",
+            help: "Initial delay between repairs of a derived source, or off",
         }),
     },
     SettingSpec {
         name: "backfill.repairs_per_day",
         kind: SettingKind::Count(1, 1_000_000),
         default: Some("4"),
-        meaning: "The average number of repairs that the cluster may run in a day. Up to 8 are saved up. A long repair \
-            uses one for every 15 minutes.",
+        meaning: "Average number of repairs that the cluster may run per day. Up to 8 unused repairs can accumulate. \
+            A long repair counts as one repair for every 15 minutes that it runs.",
         range: "1 to 1000000",
         flag: Some(SettingFlag {
             name: "--repairs-per-day",
             value_name: "COUNT",
             group: FlagGroup::Serve,
-            help: "The average number of repairs that the cluster may run in a day",
+            help: "Average number of repairs that the cluster may run per day",
         }),
     },
 ];

@@ -7,8 +7,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "console.listen",
         kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:7480"),
-        meaning: "Address of the web console. With tls.ca it is off, unless you set it. An address in use is handled \
-            as for serve.feast.",
+        meaning: "Address of the web console. If tls.ca is set, the console is off unless you set this address. An \
+            address that is already in use is handled as for serve.feast.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--console",
@@ -21,14 +21,14 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "console.roles",
         kind: SettingKind::SomeOf(&["auto", "read", "define", "operate"]),
         default: Some("auto"),
-        meaning: "Roles whose calls the console makes. Without operate, it shows no key of an entity and no record. \
-            auto is all three on loopback, and otherwise read.",
+        meaning: "Roles that the console may use. Without operate, the console shows no entity keys or records. auto \
+            means all three roles on a loopback address, and only read otherwise.",
         range: "auto, or some of read, define and operate, separated by commas",
         flag: Some(SettingFlag {
             name: "--console-roles",
             value_name: "ROLES",
             group: FlagGroup::Serve,
-            help: "Roles whose calls the console makes",
+            help: "Roles that the console may use",
         }),
     },
     SettingSpec {

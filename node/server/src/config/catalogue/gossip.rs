@@ -21,8 +21,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.advertise",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Host under which other nodes reach this one. If it is not set: the host of gossip.listen or, where \
-            that is 0.0.0.0, the local address from which the first seed is reached.",
+        meaning: "Host at which other nodes reach this node. Defaults to the host of gossip.listen or, if that is \
+            0.0.0.0, the local address that is used to reach the first seed.",
         range: "a host name or an address",
         flag: Some(SettingFlag {
             name: "--advertise",
@@ -35,8 +35,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.seeds",
         kind: SettingKind::Addresses,
         default: None,
-        meaning: "Nodes to contact first; they tell the addresses of the others. A DNS name that resolves to several \
-            nodes is enough, for example that of a headless service.",
+        meaning: "Nodes to contact first; they provide the addresses of the other nodes. A DNS name that resolves to \
+            several nodes is enough, for example that of a headless service.",
         range: "HOST:PORT, several separated by commas",
         flag: Some(SettingFlag {
             name: "--seeds",
@@ -49,9 +49,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.keys",
         kind: SettingKind::Secret,
         default: None,
-        meaning: "Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To \
-            rotate, set on all nodes OLD,NEW, then NEW,OLD, then NEW; a file needs no restart. Keys are never \
-            printed, and there is no flag, because other users of the machine could read it.",
+        meaning: "Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used \
+            to decrypt. To rotate keys, set OLD,NEW on all nodes, then NEW,OLD, then NEW; changes to a key file need \
+            no restart. Keys are never printed, and there is no flag, because other users of the machine could read \
+            it.",
         range: "32 bytes in base64, several separated by commas; or file:PATH",
         flag: None,
     },
@@ -66,7 +67,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--insecure",
             value_name: "INSECURE",
             group: FlagGroup::Serve,
-            help: "Accept messages of other nodes without a key",
+            help: "Accept messages from other nodes without a key",
         }),
     },
     SettingSpec {
@@ -88,7 +89,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Count(1, 7),
         default: Some("2"),
         meaning: "Number of nodes that hold each range: its owner and the replicas that can take over. It must be \
-            equal on all nodes. With fewer nodes than this, every node holds all ranges.",
+            the same on all nodes. With fewer nodes than this, every node holds all ranges.",
         range: "1 to 7",
         flag: Some(SettingFlag {
             name: "--copies",

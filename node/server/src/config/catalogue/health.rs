@@ -10,33 +10,35 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.sample",
         kind: SettingKind::SampleRate,
         default: Some("100/s"),
-        meaning: "Served rows of each view that a node samples for feature health.",
+        meaning: "Rate at which a node samples the served rows of each view for feature health.",
         range: "ROWS/s, all or off",
         flag: Some(SettingFlag {
             name: "--health-sample",
             value_name: "RATE",
             group: FlagGroup::Serve,
-            help: "Served rows of each view that are sampled: ROWS/s, all or off",
+            help: "Sampling rate for the served rows of each view: ROWS/s, all or off",
         }),
     },
     SettingSpec {
         name: "health.push",
         kind: SettingKind::OneOf(&["before", "after"]),
         default: Some("before"),
-        meaning: "The values of a push that your models score, and that count for feature health: those before its event, or those after it.",
+        meaning: "Which values of a push your models score, and feature health therefore samples: those from before \
+            the pushed event, or those from after it.",
         range: "before or after",
         flag: Some(SettingFlag {
             name: "--health-push",
             value_name: "SIDE",
             group: FlagGroup::Serve,
-            help: "The values of a push that count for feature health: before or after",
+            help: "Which values of a push feature health samples: before or after",
         }),
     },
     SettingSpec {
         name: "health.every",
         kind: SettingKind::Duration(Span::seconds(1), Span::seconds(3600)),
         default: Some("5m"),
-        meaning: "Interval at which a node stores the profiles of what it has served, and reads those of the others.",
+        meaning: "Interval at which a node stores the profiles of what it has served, and reads the profiles of the \
+            other nodes.",
         range: "1s to 1h",
         flag: Some(SettingFlag {
             name: "--health-every",
@@ -49,7 +51,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.keep",
         kind: SettingKind::Duration(Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("14d"),
-        meaning: "Retention of these profiles.",
+        meaning: "Retention of the feature health profiles.",
         range: "1d to 36500d",
         flag: Some(SettingFlag {
             name: "--health-keep",

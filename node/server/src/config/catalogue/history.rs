@@ -25,21 +25,21 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "history.keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of these files, by the day in their path.",
+        meaning: "Retention of event history files, based on the date in their path.",
         range: "1d to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--history-keep",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of these Parquet files",
+            help: "Retention of the event history's Parquet files",
         }),
     },
     SettingSpec {
         name: "history.compact_after",
         kind: SettingKind::DurationOr("off", Span::seconds(3600), limits::DURATION_MAX),
         default: Some("off"),
-        meaning: "Time after the end of a day at which the files of each partition for that day are merged. While that \
-            happens, other tools can briefly see a row twice. Has no effect if history.every is off.",
+        meaning: "How long after the end of a day each partition's files for that day are merged. During the merge, \
+            other tools can briefly see a row twice. Has no effect if history.every is off.",
         range: "1h to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--history-compact-after",

@@ -21,16 +21,16 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "kafka.settings",
         kind: SettingKind::KafkaSettings,
         default: None,
-        meaning: "Settings of librdkafka under their own names, for consumers and producers. Secrets are never \
+        meaning: "librdkafka settings under their original names, for consumers and producers. Secrets are never \
             printed. File, environment and flags are merged setting by setting, so a password can come from \
-            FEATUREGRID_KAFKA__SETTINGS and the rest from the file. sasl.password and \
-            sasl.oauthbearer.client.secret may be file:PATH, which is read again each second.",
+            FEATUREGRID_KAFKA__SETTINGS and the rest from the file. sasl.password and sasl.oauthbearer.client.secret \
+            may be file:PATH, which is read again each second.",
         range: "a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line",
         flag: Some(SettingFlag {
             name: "--kafka-setting",
             value_name: "NAME=VALUE",
             group: FlagGroup::Ingest,
-            help: "Setting of librdkafka; may be repeated",
+            help: "A librdkafka setting; may be repeated",
         }),
     },
     SettingSpec {

@@ -22,20 +22,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.var",
         kind: SettingKind::Lines,
         default: None,
-        meaning: "Values for the variables of the definitions. They win over those of node.vars.",
+        meaning: "Values for variables in the definitions. These values override those from node.vars.",
         range: "NAME=VALUE, one per line",
         flag: Some(SettingFlag {
             name: "--var",
             value_name: "NAME=VALUE",
             group: FlagGroup::Ingest,
-            help: "Value of a variable of the definitions; may be repeated",
+            help: "Value of a variable in the definitions; may be repeated",
         }),
     },
     SettingSpec {
         name: "node.vars",
         kind: SettingKind::Lines,
         default: None,
-        meaning: "Files with values for the variables of the definitions. The last one wins.",
+        meaning: "Files with values for variables in the definitions. Later files override earlier ones.",
         range: "paths of YAML files, one per line",
         flag: Some(SettingFlag {
             name: "--vars",
@@ -48,23 +48,23 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.only",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "The definitions stand only for the objects of their owner, so that a start changes nothing of \
-            other owners.",
+        meaning: "Apply the definitions only to their owner's objects, so that starting the node does not change the \
+            objects of other owners.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--only",
             value_name: "ONLY",
             group: FlagGroup::Ingest,
-            help: "Change only the objects of the owner of the definitions",
+            help: "Change only objects that belong to the definitions' owner",
         }),
     },
     SettingSpec {
         name: "node.data",
         kind: SettingKind::Text,
         default: None,
-        meaning: "The data folder of this node: caches, and everything that has no other place (log without Kafka, \
-            objects without store.url, dead letters without kafka.dead_letters). Created if it is missing; \
-            only one process can use it at a time. Required.",
+        meaning: "The data folder of this node: holds caches, and any data that has no external storage (the log \
+            without Kafka, objects without store.url, dead letters without kafka.dead_letters). Created if it is \
+            missing; only one process can use it at a time. Required.",
         range: "path of a folder",
         flag: Some(SettingFlag {
             name: "--data",
@@ -78,7 +78,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::PowerOfTwo(RANGES_MAX),
         default: Some("256"),
         meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
-            A later value is ignored, with a warning; `featuregrid ranges split` raises the number.",
+            Later changes to this setting are ignored, with a warning; `featuregrid ranges split` raises the number.",
         range: "a power of two, 1 to 16384",
         flag: Some(SettingFlag {
             name: "--ranges",
@@ -91,8 +91,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.shards",
         kind: SettingKind::Count(1, RANGES_MAX),
         default: None,
-        meaning: "Number of shards: the actors that hold this node's ranges and work in parallel. By default four for \
-            each core, and never more than there are ranges. It affects no value, and may differ between nodes and starts.",
+        meaning: "Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four \
+            per core, and never exceeds the number of ranges. It does not affect feature values, and may differ \
+            between nodes and across restarts.",
         range: "1 to 16384",
         flag: Some(SettingFlag {
             name: "--shards",
@@ -105,10 +106,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.memory_limit",
         kind: SettingKind::Size,
         default: None,
-        meaning: "Memory that the whole process may use; by default that of its container or machine. Queues and caches \
-                  are sized from it. From 70 % of it, the node evicts more entities, and at 85 % it pauses ingest. Set \
-                  it if the node shares a machine.",
-        range: "a size from 256MiB up, for example 16GiB",
+        meaning: "Memory that the whole process may use; by default that of its container or machine. Queues and \
+            caches are sized from it. At 70 % of the limit, the node evicts more entities, and at 85 % it pauses \
+            ingest. Set it if the node shares a machine.",
+        range: "a size of at least 256MiB, for example 16GiB",
         flag: Some(SettingFlag {
             name: "--memory-limit",
             value_name: "MEMORY_LIMIT",
@@ -123,7 +124,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         meaning: "Limit for entity state in memory. When it is reached, the node stops consuming events until there \
             is room; it still answers reads. At 75 % of the limit, the least recently used entities are \
             evicted to disk (node.disk_budget). A record or a read loads them again.",
-        range: "`half` (of node.memory_limit), or a size from 1 up, for example 8GiB",
+        range: "`half` (of node.memory_limit), or a size of at least 1 byte, for example 8GiB",
         flag: Some(SettingFlag {
             name: "--memory-budget",
             value_name: "MEMORY_BUDGET",
@@ -138,7 +139,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         meaning: "Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which \
             save downloads from the bucket after a restart. Both can be rebuilt. If the disk is full, the node \
             stops writing them and keeps entities in memory.",
-        range: "`half` (of what is free there at the start), `off`, or a size from 1 up, for example 50GiB",
+        range: "`half` (of the free disk space at startup), `off`, or a size of at least 1 byte, for example 50GiB",
         flag: Some(SettingFlag {
             name: "--disk-budget",
             value_name: "DISK_BUDGET",
@@ -150,9 +151,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.log_keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of events in the local log of a node without Kafka, by their log timestamp. An event \
-            stays until snapshots, sinks and the event history have passed it. A pushed row stays until it has been \
-            replaced or deleted for this long.",
+        meaning: "Retention of events in the local log of a node without Kafka, by their log timestamp. An event is \
+            always kept until snapshots, sinks and the event history have processed it. A pushed row is kept for \
+            this long after it is replaced or deleted.",
         range: "1s to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--log-keep",
@@ -193,8 +194,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.drill",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Try a backup beside production. The store must be a fresh copy. The node reads the topics, but writes \
-            nothing to Kafka or to any sink, and talks only to other nodes of a drill.",
+        meaning: "Test a backup alongside production. The store must be a fresh copy. The node reads the topics, but \
+            writes nothing to Kafka or to any sink, and communicates only with other nodes in drill mode.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--drill",

@@ -8,8 +8,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL \
-            ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. Its first answer for an id \
-            is stored in the object store and never changes.",
+            ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first schema that the \
+            registry returns for an id is stored in the object store and never changes.",
         range: "an http:// or https:// URL without a password",
         flag: Some(SettingFlag {
             name: "--schema-registry",
@@ -41,7 +41,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--schema-registry-password-file",
             value_name: "FILE",
             group: FlagGroup::Ingest,
-            help: "File with the password of that user",
+            help: "File with the schema registry password",
         }),
     },
     SettingSpec {
@@ -70,7 +70,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "schema_registry.ca",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.",
+        meaning: "Certificates of the CAs that sign the registry's certificate. If it is not set, the system's CA \
+            certificates are used.",
         range: "path of a PEM file",
         flag: Some(SettingFlag {
             name: "--schema-registry-ca",

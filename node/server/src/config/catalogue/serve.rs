@@ -10,8 +10,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.listen",
         kind: SettingKind::Address,
         default: Some("127.0.0.1:7450"),
-        meaning: "Address of the gRPC API, which the command line uses, too.",
-        range: "HOST:PORT; port 0 takes a free one",
+        meaning: "Address of the gRPC API, which the command line also uses.",
+        range: "HOST:PORT; port 0 selects a free port",
         flag: Some(SettingFlag {
             name: "--listen",
             value_name: "LISTEN",
@@ -38,8 +38,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.http_events",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Accept events at POST /events/SOURCE on the port of serve.feast, also from Pub/Sub and Amazon Data \
-            Firehose. Without access control, everybody who reaches that port can then push.",
+        meaning: "Accept events at POST /events/SOURCE on the port of serve.feast, including from Pub/Sub and Amazon \
+            Data Firehose. Without access control, anyone who can reach that port can then push.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--http-events",
@@ -52,8 +52,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.metrics",
         kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:9464"),
-        meaning: "Address of /metrics for Prometheus and of the probes /livez and /readyz. An address in use is \
-            handled as for serve.feast.",
+        meaning: "Address of /metrics for Prometheus and of the probes /livez and /readyz. An address that is \
+            already in use is handled as for serve.feast.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--metrics",
@@ -66,28 +66,29 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.max_reads",
         kind: SettingKind::Count(1, 65_536),
         default: Some("4096"),
-        meaning: "How many reads may run or wait on this node. It refuses further ones at once, and their clients try \
-            another node. A large request counts as several.",
+        meaning: "Maximum number of running or queued reads on this node. Further reads are refused immediately, and \
+            their clients try another node. A large request counts as several reads.",
         range: "1 to 65536",
         flag: Some(SettingFlag {
             name: "--max-reads",
             value_name: "READS",
             group: FlagGroup::Serve,
-            help: "How many reads may run or wait; further ones are refused",
+            help: "Maximum number of running or queued reads; further reads are refused",
         }),
     },
     SettingSpec {
         name: "serve.outage_staleness",
         kind: SettingKind::DurationOr("off", Span::seconds(1), limits::DURATION_MAX),
         default: Some("off"),
-        meaning: "After a start without brokers or without one source, how old the state may be that answers reads \
-                  without `max_staleness`. Without brokers, the node is ready while its state is within this limit.",
+        meaning: "Maximum age of the state that is used for reads without `max_staleness`, after the node starts \
+            with the brokers or a source unavailable. Without brokers, the node is ready as long as its state is \
+            within this limit.",
         range: "1s to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--outage-staleness",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "How old the state may be that answers all reads after a start without brokers, or off",
+            help: "Maximum age of the state that serves all reads after a start without brokers, or off",
         }),
     },
 ];

@@ -38,10 +38,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.region",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Region of an S3 bucket. If it is not set: AWS_REGION; else us-east-1 if there is an endpoint, or \
-            that of the AWS profile or instance. There is no setting for credentials. They come from the \
-            environment, the profile (AWS_PROFILE), the pod's role (web identity) or the instance role, in \
-            this order.",
+        meaning: "Region of an S3 bucket. Defaults to AWS_REGION; failing that, to us-east-1 if an endpoint is set, \
+            or to the region of the AWS profile or instance. There is no setting for credentials. They come from the \
+            environment, the profile (AWS_PROFILE), the pod's role (web identity) or the instance role, in this \
+            order.",
         range: "name of a region",
         flag: Some(SettingFlag {
             name: "--store-region",
@@ -68,8 +68,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.sse",
         kind: SettingKind::OneOf(&["bucket", "AES256", "aws:kms"]),
         default: Some("bucket"),
-        meaning: "Server-side encryption of new objects: default of the bucket, keys of S3 (AES256), or a KMS key \
-            (aws:kms).",
+        meaning: "Server-side encryption of new objects: the bucket's default, S3-managed keys (AES256), or a KMS \
+            key (aws:kms).",
         range: "bucket, AES256 or aws:kms",
         flag: Some(SettingFlag {
             name: "--store-sse",
@@ -95,8 +95,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.proxy",
         kind: SettingKind::OneOf(&["off", "env"]),
         default: Some("off"),
-        meaning: "Whether requests to buckets, and for their credentials, go through an HTTP proxy. env: as \
-            HTTPS_PROXY, HTTP_PROXY and NO_PROXY say. Name the cloud's metadata service in NO_PROXY.",
+        meaning: "Whether requests to buckets, and for their credentials, go through an HTTP proxy. With env, the \
+            node follows HTTPS_PROXY, HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.",
         range: "off or env",
         flag: Some(SettingFlag {
             name: "--store-proxy",
@@ -123,15 +123,14 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.garbage_age",
         kind: SettingKind::Duration(Span::seconds(5), Span::seconds(86_400)),
         default: Some("1h"),
-        meaning: "Age from which the replaced parts of snapshots are deleted. An erasure is complete only after \
-            that. Nodes look for such parts and for other old objects every 10 minutes, or at this interval if it \
-            is shorter.",
+        meaning: "Age at which replaced snapshot parts are deleted. An erasure is not complete until then. Nodes \
+            look for such parts and for other old objects every 10 minutes, or at this interval if it is shorter.",
         range: "5s to 1d",
         flag: Some(SettingFlag {
             name: "--garbage-age",
             value_name: "AGE",
             group: FlagGroup::Serve,
-            help: "Age from which the replaced parts of snapshots are deleted",
+            help: "Age at which replaced snapshot parts are deleted",
         }),
     },
     SettingSpec {
@@ -139,7 +138,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::OneOf(&["us-east-1", "off"]),
         default: Some("us-east-1"),
         meaning: "Price list for the cost of requests to S3 in `featuregrid status`.",
-        range: "us-east-1 (S3 Standard there) or off",
+        range: "us-east-1 (S3 Standard in that region) or off",
         flag: Some(SettingFlag {
             name: "--store-prices",
             value_name: "REGION",

@@ -71,7 +71,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--tls-clients",
             value_name: "RULE",
             group: FlagGroup::Serve,
-            help: "Whether a certificate of gRPC clients is required or optional",
+            help: "Whether client certificates are required or optional for gRPC",
         }),
     },
 ];

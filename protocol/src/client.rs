@@ -330,7 +330,7 @@ impl ClientState {
             (may_hedge || !matches!(cause, RetryCause::Hedge)) && self.may_retry(cause, last_error.lock().as_ref())
         };
         let result = hedged(order, &self.unresponsive_nodes, self.timeouts.hedge_after, send, may_retry).await;
-        let unavailable = || Status::unavailable("no node of the cluster answers; run `featuregrid members`");
+        let unavailable = || Status::unavailable("no node in the cluster is responding; run `featuregrid members`");
         result.unwrap_or_else(|| Err(last_error.into_inner().unwrap_or_else(unavailable)))
     }
 

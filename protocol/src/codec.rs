@@ -207,7 +207,7 @@ pub enum CodecError {
     #[error("{0}: not a featuregrid object")]
     Foreign(&'static str),
     /// The record has an unexpected type tag.
-    #[error("{name}: the object has another type ({found})")]
+    #[error("{name}: the object has an unexpected type ({found})")]
     Kind { name: &'static str, found: u16 },
     /// Written by a newer release.
     #[error("{name}: version {found} was written by a newer release; upgrade first")]

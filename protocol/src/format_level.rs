@@ -45,7 +45,7 @@ impl fmt::Display for FormatLevel {
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{what} needs format level {needed}, and the cluster is at level {in_force}; run `featuregrid upgrade` first, after which the previous release cannot return"
+    "{what} needs format level {needed}, and the cluster is at level {in_force}; run `featuregrid upgrade` first, after which you cannot roll back to the previous release"
 )]
 pub struct LevelTooLow {
     what: String,

@@ -241,10 +241,10 @@ pub enum RequestValueError {
         .names[0], .names[1], .lengths[0], .lengths[1]
     )]
     UnevenRecords { names: [String; 2], row: usize, lengths: [usize; 2] },
-    #[error("the lists of the request values have more than {REQUEST_VALUES_MAX} items, the limit: split the read")]
+    #[error("the lists in the request values exceed the limit of {REQUEST_VALUES_MAX} items: split the read")]
     TooManyItems,
     /// A text that is too long.
-    #[error("request value `{name}` of row {row} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit")]
+    #[error("request value `{name}` of row {row} is longer than the limit of {REQUEST_TEXT_BYTES_MAX} bytes")]
     TooLong {
         name: String,
         /// 0-based entity index.
@@ -252,11 +252,11 @@ pub enum RequestValueError {
     },
     /// Too many values.
     #[error(
-        "{columns} request values for {entities} entities are too many; the limit is {REQUEST_VALUES_MAX} in all: split the read"
+        "{columns} request values for {entities} entities are too many; the limit is {REQUEST_VALUES_MAX} in total: split the read"
     )]
     TooMany { columns: usize, entities: usize },
     /// Too many bytes of text.
-    #[error("the texts of the request values have {0} bytes; the limit is {REQUEST_BYTES_MAX}: split the read")]
+    #[error("the text in the request values totals {0} bytes; the limit is {REQUEST_BYTES_MAX}: split the read")]
     TooLarge(usize),
 }
 

@@ -308,7 +308,7 @@ impl TableSegment {
         // A table log has a record at each offset but the last. The offsets of a derived log may have gaps.
         let offset_count = segment.head.end.saturating_sub(segment.head.first);
         let is_whole = is_derived || segment.records.len() as Offset == offset_count.saturating_sub(1);
-        is_whole.then_some(segment).ok_or(CorruptState("a segment has another number of records than its head"))
+        is_whole.then_some(segment).ok_or(CorruptState("a segment's record count does not match its header"))
     }
 
     /// The records from an offset on.

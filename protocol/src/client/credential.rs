@@ -13,7 +13,7 @@ use tonic::{Request, Status};
 const HEADER: &str = "authorization";
 
 /// Why a node gets no token.
-pub const TOKEN_WITHHELD: &str = "the token is not sent, because it goes only over TLS or to loopback";
+pub const TOKEN_WITHHELD: &str = "the token was not sent, because tokens are only sent over TLS or to loopback";
 
 /// A channel that adds the token to each call that has none.
 pub type AuthorizedChannel = InterceptedService<Channel, ClientCredential>;
@@ -73,7 +73,7 @@ impl Interceptor for ClientCredential {
         let Some(token) = &self.token else { return Ok(request) };
 
         let header = AsciiMetadataValue::try_from(format!("Bearer {}", token().trim()));
-        let mut header = header.map_err(|_| Status::unauthenticated("the token has a control character"))?;
+        let mut header = header.map_err(|_| Status::unauthenticated("the token contains a control character"))?;
         header.set_sensitive(true);
         request.metadata_mut().insert(HEADER, header);
         Ok(request)

@@ -58,7 +58,7 @@ fn message(problem: &YamlProblem) -> String {
         YamlProblem::Anchor { .. } => refused("an anchor"),
         YamlProblem::Tag { .. } => refused("a tag"),
         YamlProblem::TooDeep => {
-            format!("this is nested more than {} levels deep, the limit", limits::DEFINITIONS_DEPTH_MAX)
+            format!("this is nested deeper than the limit of {} levels", limits::DEFINITIONS_DEPTH_MAX)
         }
         YamlProblem::CollectionAsKey { .. } => "a key must be a name; lists and maps belong after the `:`".to_owned(),
         YamlProblem::FurtherDocument => {

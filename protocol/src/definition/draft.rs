@@ -449,7 +449,7 @@ fn read_tables(
         let source_names = sources.iter().map(|source| &source.name);
         let view_names = views.iter().map(|view| &view.name);
         if let Some(other) = source_names.chain(view_names).find(|other| other.value == name.value) {
-            let message = format!("the name {} is used in {} too", quoted(&name.value), errors.line_name(other.at));
+            let message = format!("the name {} is also used in {}", quoted(&name.value), errors.line_name(other.at));
             return reject(errors, name.at, format!("{message}; rename one of them"));
         }
         table::read(name, node, &text.of_object(node, errors), errors)

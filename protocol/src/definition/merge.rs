@@ -116,7 +116,7 @@ impl MergedFiles {
                     errors.add(
                         value.at,
                         format!(
-                            "`project` is {other} in {}; write the same, or remove one",
+                            "`project` is {other} in {}; use the same name, or remove one",
                             errors.line_name(first.at)
                         ),
                     );

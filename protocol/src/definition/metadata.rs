@@ -136,7 +136,7 @@ fn declared(node: &YamlNode, errors: &mut ErrorCollector) -> DeclaredMetadata {
             },
             // The remaining key is `deprecated`.
             _ if ["", "true", "false", "yes", "no"].contains(&&*word.value.trim().to_lowercase()) => {
-                errors.add(word.at, "`deprecated` is a text for its users; write what to use instead, or remove it");
+                errors.add(word.at, "`deprecated` must be a message for users; write what to use instead, or remove it");
             }
             _ => metadata.deprecated = prose(&word, errors),
         }
@@ -168,7 +168,7 @@ fn tags(node: &YamlNode, errors: &mut ErrorCollector) -> Option<BTreeMap<String,
 
 fn prose(word: &LocatedText, errors: &mut ErrorCollector) -> String {
     if word.value.len() > DESCRIPTION_BYTES_MAX {
-        errors.add(word.at, format!("this text has more than {DESCRIPTION_BYTES_MAX} bytes, the limit; shorten it"));
+        errors.add(word.at, format!("this text exceeds the limit of {DESCRIPTION_BYTES_MAX} bytes; shorten it"));
     }
     word.value.trim().to_owned()
 }
@@ -176,7 +176,7 @@ fn prose(word: &LocatedText, errors: &mut ErrorCollector) -> String {
 /// Validates an owner or a tag. Access rights compare such labels, so invisible characters are not allowed.
 pub(super) fn label(LocatedText { at, value }: &LocatedText, what: &str, errors: &mut ErrorCollector) -> String {
     if !(1..=LABEL_BYTES_MAX).contains(&value.len()) || value.trim() != value || value.contains(char::is_control) {
-        errors.add(*at, format!("{what} is one line of 1 to {LABEL_BYTES_MAX} bytes, without spaces at its ends"));
+        errors.add(*at, format!("{what} must be one line of 1 to {LABEL_BYTES_MAX} bytes, without leading or trailing spaces"));
     }
     value.clone()
 }

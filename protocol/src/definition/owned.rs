@@ -22,7 +22,7 @@ pub(super) fn sole_owner(files: &MergedFiles, errors: &mut ErrorCollector) -> Op
             "" => errors.add(
                 object.name.at,
                 format!(
-                    "{} has no owner, which --only needs; add `owner`, or leave out what the cluster has already",
+                    "{} has no owner, which --only needs; add `owner`, or leave out the objects that the cluster already has",
                     object.label()
                 ),
             ),
@@ -40,7 +40,7 @@ pub(super) fn sole_owner(files: &MergedFiles, errors: &mut ErrorCollector) -> Op
         errors.add(
             other.at,
             format!(
-                "--only takes the files of one owner, but it is {another} here and {one} in {place}; apply them apart"
+                "--only takes the files of one owner, but it is {another} here and {one} in {place}; apply them separately"
             ),
         );
     }
@@ -101,7 +101,7 @@ fn check_used_objects_remain(others: &YamlNode, merged: &MergedFiles, cluster: &
             errors.add(
                 TextLocation::START,
                 format!(
-                    "{removed} is missing, but {dependent} of another owner uses it; keep it until that has changed"
+                    "{removed} is missing, but {dependent} of another owner uses it; keep it until that object no longer uses it"
                 ),
             );
         }

@@ -81,7 +81,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
         };
         errors.add(
             objects::find(root, place).map_or(TextLocation::START, |object| object.name.at),
-            format!("{subject} is protected, and this change {what}; its owner must first lift `protected`, with an `apply` that changes nothing else of it"),
+            format!("{subject} is protected, and this change {what}; its owner must first remove `protected`, with an `apply` that makes no other change to it"),
         );
     };
 

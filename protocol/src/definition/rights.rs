@@ -30,7 +30,7 @@ impl ChangeRights<'_> {
         let [before, after] = [served, proposed.text()].map(objects::tree);
         // Bound the input first, because the checks below take quadratic time.
         if after.members().any(|(_, section)| section.entries().len() > VIEWS_MAX) {
-            return Err(format!("define more than {VIEWS_MAX} objects of one kind, the limit"));
+            return Err(format!("define more than the limit of {VIEWS_MAX} objects of one kind"));
         }
         // A proposal has an owner if it was sent with `--only`, and then replaces only that owner's objects. The caller
         // needs a grant for that owner, or for at least one of the proposed objects.
@@ -56,7 +56,7 @@ impl ChangeRights<'_> {
             };
             if !object.is_covered(self.define) || displaced.is_some_and(|other| !other.is_covered(self.define)) {
                 return Err(format!(
-                    "define {}; its grant is for {}, and it cannot take the names of others",
+                    "define {}; its grant is for {}, and it cannot use names that belong to other owners",
                     object.label(),
                     self.define
                 ));
@@ -76,7 +76,7 @@ impl ChangeRights<'_> {
             let advice =
                 if proposed.owner().is_some() { "" } else { "; add --only to change just the objects of their owner" };
             return Err(format!(
-                "remove the objects that the files lack, because its grant is for {}{advice}",
+                "remove the objects that are missing from the files, because its grant is for {}{advice}",
                 self.define
             ));
         }
@@ -89,7 +89,7 @@ impl ChangeRights<'_> {
             redefined_results(served, target).into_iter().map(|result| served.reads().readable(result.view).name());
         if views.any(|view| !self.define.covers(served, ObjectKind::View, view)) {
             return Err(
-                "redefine the features of others, which use a field, a lookup or an entity that changes; add a new one instead"
+                "redefine other owners' features, which use a field, a lookup or an entity that changes; add a new one instead"
                     .to_owned(),
             );
         }
@@ -148,7 +148,7 @@ impl ChangeRights<'_> {
             let was_of_others = last.is_some_and(|last| !self.define.covers(last, kind, name));
             if was_of_others && self.define.covers(target, kind, name) {
                 return Err(format!(
-                    "take the name `{name}`, under which records of others are stored; choose another one"
+                    "use the name `{name}`, under which another owner's records are stored; choose another one"
                 ));
             }
         }
@@ -189,7 +189,7 @@ impl ChangeRights<'_> {
             if !referenced.is_some_and(|referenced| self.may_read(referenced)) {
                 let named = format!("{} {}", reference.kind.name(), quoted(reference.name));
                 return Err(format!(
-                    "read {named}, which {} names, or there is none; check the name, or ask for a grant",
+                    "read {named}, which {} references, or it does not exist; check the name, or ask for a grant",
                     object.label()
                 ));
             }

@@ -43,7 +43,7 @@ fn changed_nulls(before: &ViewPlan, now: &ViewPlan) -> Option<String> {
     let [was, is] = [old_window, new_window]
         .map(|window| window.map_or_else(|| "lifetime".to_owned(), |level| level.span.max(level.hop).to_string()));
     Some(format!(
-        "feature view `{}`: its longest window changes from {was} to {is}, so for an entity whose last event lies between the two, {} change from {from} to {to}; use another view, or `missing: empty`",
+        "feature view `{}`: its longest window changes from {was} to {is}, so for an entity whose last event falls between the two, {} change from {from} to {to}; use another view, or `missing: empty`",
         now.name,
         names.join(", ")
     ))

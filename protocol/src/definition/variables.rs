@@ -26,7 +26,7 @@ pub fn read_variables(text: &str, file: &str) -> Result<BTreeMap<String, Located
     let mut errors = ErrorCollector::default();
     let root = document::parse_after(text, 0, &mut errors).filter(|root| !root.is_empty());
     if let Some(root) = root.as_ref().filter(|root| !matches!(root.value, YamlValue::Map(_))) {
-        errors.add(root.at, "a file of variables has a line `NAME: value` for each");
+        errors.add(root.at, "a variables file must have one `NAME: value` line per variable");
     }
 
     let values = root.iter().flat_map(YamlNode::entries).filter_map(|(name, node)| {
@@ -100,7 +100,7 @@ impl FileVariables {
             YamlValue::Map(entries) => {
                 for (key, value) in entries {
                     if key.value.contains("${") {
-                        errors.add(key.at, "a variable can stand only in a value, not in a key; write the name out");
+                        errors.add(key.at, "a variable can only be used in a value, not in a key; write the name out");
                     }
                     self.substitute(value, inserted, errors);
                 }
@@ -125,7 +125,7 @@ impl FileVariables {
             let value = self.value(inside)?;
             *inserted += value.len();
             if *inserted > DEFINITIONS_BYTES_MAX {
-                return Err(format!("the variables insert more than {DEFINITIONS_BYTES_MAX} bytes, the limit"));
+                return Err(format!("the variables insert more than the limit of {DEFINITIONS_BYTES_MAX} bytes"));
             }
             text.push_str(value);
             rest = after_variable;

@@ -45,7 +45,7 @@ fn add_untyped_numbers(source: &SourcePlan, view: &ViewPlan, found: &mut BTreeSe
         let is_used_as_number = used_as.domain().is_some();
         if field.kind.is_none() && is_used_as_number {
             found.insert(format!(
-                "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 counts as 0 and 9.3e12 is left out; write {} to keep that, or another type",
+                "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 is read as 0 and 9.3e12 is left out; write {} to keep that, or another type",
                 source.root_name(),
                 field.name,
                 typed_declaration(field, "decimal(6)")
@@ -82,10 +82,10 @@ fn add_ignored_zones(plan: &Plan, found: &mut BTreeSet<String>) {
                 Some(unit) => unit != TimeUnit::Excel,
                 None => source.format.is_binary() && rules.pattern.is_none(),
             };
-            let remedy = if source.files().is_some() { "export them as texts" } else { "add `local: true`" };
+            let remedy = if source.files().is_some() { "export them as text" } else { "add `local: true`" };
             if has_numbers {
                 found.insert(format!(
-                    "source `{}`: the `zone` of `{name}` applies only to texts, and numbers are read as UTC; if they hold the wall-clock time of {}, as Debezium's do for DATETIME and TIMESTAMP WITHOUT TIME ZONE, {remedy}",
+                    "source `{}`: the `zone` of `{name}` applies only to text, and numbers are read as UTC; if they hold the wall-clock time of {}, as Debezium's do for DATETIME and TIMESTAMP WITHOUT TIME ZONE, {remedy}",
                     source.name,
                     zone.name()
                 ));
@@ -101,7 +101,7 @@ fn add_skipped_events(plan: &Plan, found: &mut BTreeSet<String>) {
         let source = &plan.sources[sink.source];
         if source.slack < source.allowed_lateness && !matches!(sink.destination, SinkDestination::Redis(_)) {
             found.insert(format!(
-                "sink `{}`: an event that is more than `slack` ({}) late counts in the features, but the sink skips it, because there are no values at its time",
+                "sink `{}`: an event that is more than `slack` ({}) late is included in the features, but the sink skips it, because there are no values at its time",
                 sink.name, source.slack
             ));
         }
@@ -162,7 +162,7 @@ fn row_key_warnings(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item 
         |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
     let outside = rows.keys.iter().find(|(_, key)| is_outside_record_key(key));
     let key_warning = outside.filter(|_| !deletes_with_payloads(source, rows)).map(|(name, _)| format!(
-        "`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"
+        "`{name}` of `row_key` is not in the record key, so a tombstone may not find its row, and changes in different partitions are not ordered; read it with `from: key`"
     ));
 
     let time_field = source.event_timestamp.path.last().and_then(PathStep::name);

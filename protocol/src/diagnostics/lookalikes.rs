@@ -38,5 +38,5 @@ fn comment_in_quotes(number: usize, line: &str) -> Option<String> {
     }
 
     let advice = format!("put the whole value in {other}...{other}");
-    Some(format!("in line {number}, ` #` begins a YAML comment, also inside these quotes: {advice}"))
+    Some(format!("in line {number}, ` #` begins a YAML comment, even inside these quotes: {advice}"))
 }

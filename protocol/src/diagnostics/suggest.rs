@@ -20,7 +20,7 @@ pub fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Stri
             let more = if known.len() > LISTED_MAX { ", ..." } else { "" };
             format!("available: {}{more}", listed.join(", "))
         }
-        None => "none is defined".to_owned(),
+        None => "none are defined".to_owned(),
     }
 }
 
@@ -28,7 +28,7 @@ pub fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Stri
 pub(crate) fn zone(given: &str) -> String {
     match closest(given, zone::names().iter().map(String::as_str)) {
         Some(name) => format!("did you mean {}?", quoted(name)),
-        None => "write a name of the IANA database, for example Europe/Berlin".to_owned(),
+        None => "write a name from the IANA database, for example Europe/Berlin".to_owned(),
     }
 }
 
@@ -56,8 +56,8 @@ mod tests {
         assert_eq!(advice("usr", ["card", "user"]), "did you mean `user`?");
         assert_eq!(advice("amuont", ["count", "amount"]), "did you mean `amount`?");
         assert_eq!(advice("xyz", ["card", "user"]), "available: `card`, `user`");
-        assert_eq!(advice("xyz", []), "none is defined");
+        assert_eq!(advice("xyz", []), "none are defined");
         assert_eq!(zone("Europe/Berlni"), "did you mean `Europe/Berlin`?");
-        assert_eq!(zone("Mars"), "write a name of the IANA database, for example Europe/Berlin");
+        assert_eq!(zone("Mars"), "write a name from the IANA database, for example Europe/Berlin");
     }
 }

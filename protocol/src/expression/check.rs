@@ -212,7 +212,7 @@ impl<'c> TypeChecker<'c> {
             return self.reject(tree.at, format!("this can take {steps} steps; the limit here is {most}: {advice}"));
         }
         if checked.steps_max(LongListCost::Compared) > most {
-            self.errors.require_level(FormatLevel::FIVE, tree.at, "so long a list in a loop");
+            self.errors.require_level(FormatLevel::FIVE, tree.at, "a list of this length in a loop");
         }
         Some(checked)
     }

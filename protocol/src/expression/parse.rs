@@ -109,7 +109,7 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
         Ok(tree) => {
             let parts = translation.parts + translation.literals;
             if text.text.len() > limits::EXPRESSION_BYTES_MAX || parts > limits::EXPRESSION_PARTS_MAX {
-                collector.require_level(FormatLevel::FIVE, text.mark(0), "so long a list in an expression");
+                collector.require_level(FormatLevel::FIVE, text.mark(0), "a list of this length in an expression");
             }
             Some(tree)
         }
@@ -273,7 +273,7 @@ impl Translation<'_> {
             LiteralValue::Double(value) => number(value.inner().is_sign_negative()),
             LiteralValue::String(value) => SyntaxKind::Text(value.inner().to_owned()),
             LiteralValue::UInt(_) => return Err((self.at(expression), "write whole numbers without `u`".to_owned())),
-            LiteralValue::Bytes(_) => return Err((self.at(expression), "write texts without `b`".to_owned())),
+            LiteralValue::Bytes(_) => return Err((self.at(expression), "write strings without `b`".to_owned())),
         })
     }
 

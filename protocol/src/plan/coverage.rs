@@ -70,7 +70,7 @@ impl LostRows {
         let name = &source.name;
         let flagged = if source.has_row_key() { "windows that reach them" } else { "reads that may lack them" };
         format!(
-            "retention has deleted records of the topic of `{name}`, so older rows may be absent, and {flagged} have partial coverage; write a snapshot of all rows to the topic, or to a new one if partitions were ever added to it, and then run `featuregrid tables sync {name} --accept --complete`"
+            "retention has deleted records from the topic of `{name}`, so older rows may be absent, and {flagged} have partial coverage; write a snapshot of all rows to the topic, or to a new one if partitions were ever added to it, and then run `featuregrid tables sync {name} --accept --complete`"
         )
     }
 }

@@ -253,7 +253,7 @@ impl PlaceRights<'_> {
             return self.check_allowed(place, &reader);
         }
         Err(format!(
-            "use {place} for {reader}, because an object of others has declared that first; ask for a grant of `read` with `{}`",
+            "use {place} for {reader}, because another owner's object declared it first; ask for a grant of `read` with `{}`",
             place.as_grant()
         ))
     }
@@ -263,7 +263,7 @@ impl PlaceRights<'_> {
         self.check_allowed(place, &sink)?;
         match self.declared.admits(place, self.define) {
             true => Ok(()),
-            false => Err(format!("use {place} for {sink}, because an object of others has declared that first")),
+            false => Err(format!("use {place} for {sink}, because another owner's object declared it first")),
         }
     }
 

@@ -75,7 +75,7 @@ impl ViewSeniority {
             let before = self.default_key(&source.name)?;
             let after = later.default_key(&source.name).filter(|after| *after != before)?;
             Some(format!(
-                "pushes to `{}` without a record key will get the key `{after}` instead of `{before}`, so an event that is also sent with the former key counts twice; keep a view by `{before}`, or let pushes set the key",
+                "pushes to `{}` without a record key will get the key `{after}` instead of `{before}`, so an event that is also sent with the previous key is counted twice; keep a view by `{before}`, or let pushes set the key",
                 source.name
             ))
         });

@@ -21,7 +21,7 @@ pub(super) fn read(raw: &RawRequestValue<'_>, of: ResultType) -> Result<Value, S
         RawRequestValue::Composite(json) | RawRequestValue::Text(json) => {
             match serde_json::from_str::<Vec<&RawValue>>(json) {
                 Ok(items) => of_items(items.into_iter().map(RawRequestValue::of_json), of),
-                Err(_) => Err(format!("`{}`, which is no JSON list such as [1, 2] or [\"a\"]", truncate(json))),
+                Err(_) => Err(format!("`{}`, which is not a JSON list such as [1, 2] or [\"a\"]", truncate(json))),
             }
         }
         single => Err(single.to_string()),
@@ -31,7 +31,7 @@ pub(super) fn read(raw: &RawRequestValue<'_>, of: ResultType) -> Result<Value, S
 fn of_items<'r>(items: impl ExactSizeIterator<Item = RawRequestValue<'r>>, of: ResultType) -> Result<Value, String> {
     let wrong = |at: usize, item: &RawRequestValue<'_>| match text_bytes(item) {
         0..=REQUEST_TEXT_BYTES_MAX => format!("a list whose item {at} is {item}"),
-        _ => format!("a list whose item {at} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit"),
+        _ => format!("a list whose item {at} is longer than the limit of {REQUEST_TEXT_BYTES_MAX} bytes"),
     };
 
     match of {

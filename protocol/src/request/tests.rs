@@ -141,15 +141,15 @@ fn error_names_value_row_and_expected_type() {
         ),
         (
             refused(1, &[texts("country", &[&long])]),
-            "request value `country` of row 0 is longer than 4096 bytes, the limit",
+            "request value `country` of row 0 is longer than the limit of 4096 bytes",
         ),
         (
             refused(many.len(), &[texts("country", &many)]),
-            "1 request values for 262145 entities are too many; the limit is 262144 in all: split the read",
+            "1 request values for 262145 entities are too many; the limit is 262144 in total: split the read",
         ),
         (
             refused(1025, &[texts("country", &vec![large.as_str(); 1025])]),
-            "the texts of the request values have 4198400 bytes; the limit is",
+            "the text in the request values totals 4198400 bytes; the limit is",
         ),
     ] {
         assert!(got.starts_with(want), "{got}\n{want}");

@@ -343,7 +343,7 @@ fn take_blocks(index: &[u8], end: u64) -> Result<Vec<PartBlock>, CorruptState> {
         let next = at.checked_add(length).ok_or(CorruptState("a block ends after the end of the part"))?;
         let is_ordered = blocks.last().is_none_or(|last| last.first < first);
         if !is_ordered || raw > PAGE_RECORD_BYTES_MAX || pages == 0 {
-            return Err(CorruptState("its blocks are not sorted, empty or too large"));
+            return Err(CorruptState("its blocks are unsorted, empty or too large"));
         }
         let crc32c = u32::from_le_bytes(input.array()?);
         blocks.push(PartBlock { first, stored: at..next, raw, pages, crc32c });

@@ -48,7 +48,7 @@ impl RejectedKeys {
         let count = self.hashes.len();
         let bound = if self.has_overflowed { "more than " } else { "" };
         (count > 0 || self.has_overflowed).then(|| format!(
-            "the last change of {bound}{count} rows was rejected, so they are absent or outdated; `featuregrid dlq ls` shows why; publish or delete each of them again"
+            "the last change to {bound}{count} rows was rejected, so they are absent or outdated; `featuregrid dlq ls` shows why; publish or delete each of them again"
         ))
     }
 

@@ -60,11 +60,11 @@ impl KeyChanges {
     fn warning(self, is_compacted: bool) -> Option<&'static str> {
         if self.may_cross_partitions {
             Some(
-                "updates have changed the keys of rows in a topic with several partitions, so their order is uncertain, and rows may be missing or count twice; write a snapshot and all further changes to a new topic with one partition and no compaction, and change `topic`",
+                "updates have changed the keys of rows in a topic with several partitions, so their order is uncertain, and rows may be missing or counted twice; write a snapshot and all further changes to a new topic with one partition and no compaction, and change `topic`",
             )
         } else if self.may_be_lost {
             Some(
-                "compaction may have removed records while the loader was away; if one of them changed the key of a row, that row still counts under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
+                "compaction may have removed records while the loader was not running; if one of them changed the key of a row, that row is still counted under its old key; in that case, write a snapshot to a new topic without compaction, and change `topic`",
             )
         } else if self.have_occurred && is_compacted {
             Some(
@@ -116,7 +116,7 @@ impl TopicLedger {
         }
         if let Some(AwaitedSnapshot { missing, .. }) = self.awaited_snapshot.filter(AwaitedSnapshot::is_counted) {
             warnings.push(format!(
-                "the topic is new, and lacked {missing} rows at the last comparison; they stay while its snapshot makes progress, or until {accept}"
+                "the topic is new, and was missing {missing} rows at the last comparison; they are kept while its snapshot makes progress, or until {accept}"
             ));
         }
         warnings

@@ -47,7 +47,7 @@ impl RequestColumn {
 
         for entity in &self.nulls {
             let Some(value) = usize::try_from(*entity).ok().and_then(|index| values.get_mut(index)) else {
-                return Err(self.malformed("nulls name an entity that has no value anyway"));
+                return Err(self.malformed("`nulls` has an index that is out of range"));
             };
             *value = RawRequestValue::Null;
         }
@@ -89,7 +89,7 @@ impl RequestColumn {
             return Err(self.malformed("`lengths` must add up to the number of values"));
         }
         for index in &self.null_items {
-            let item = items.get_mut(*index as usize).ok_or_else(|| self.malformed("`null_items` names no item"))?;
+            let item = items.get_mut(*index as usize).ok_or_else(|| self.malformed("`null_items` has an index that is out of range"))?;
             *item = RawRequestValue::Null;
         }
 

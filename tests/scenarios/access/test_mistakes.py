@@ -127,5 +127,5 @@ def test_missing_file_of_a_secret_refuses_the_start(servers, monkeypatch):
 def test_command_sends_its_token_only_over_tls_or_to_loopback(access):
     node = access.node()
     done = featuregrid("status", "--address", off_loopback(node.address), env=access.environment(), check=False)
-    assert done.returncode == 1 and "only over TLS or to loopback" in done.stderr
+    assert done.returncode == 1 and "only sent over TLS or to loopback" in done.stderr
     assert "no credential" in until("it is logged", lambda: logged(node, "a credential was refused"))[0]["reason"]

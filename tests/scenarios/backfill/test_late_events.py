@@ -44,7 +44,7 @@ def test_lateness_is_raised_from_the_change_on(servers):
     assert raised["backfill"] is None and [it["effect"] for it in raised["changes"]] == ["from_activation"]
     assert [is_late(days) for days in (6, 0, 2.9, 3.1)] == [True, False, False, True]
     assert node.total("late") == 2
-    assert "cannot become lower" in refused(node, "apply", payments.file(VIEWS, allowed_lateness="1d"))
+    assert "cannot be lowered" in refused(node, "apply", payments.file(VIEWS, allowed_lateness="1d"))
 
 
 @pytest.mark.parametrize("window, spend", [("1h", 12), ("3h", 2)])

@@ -68,11 +68,11 @@ def test_unfinished_snapshot_in_a_new_topic_deletes_no_row(shop, kafka):
     shop.orders = Topic(kafka, name=shop.orders.name)
     shop.orders.produce(map(order, range(6)))
     node.start().ready()
-    assert "lacked 4 rows" in str(shop.sync("orders"))
+    assert "was missing 4 rows" in str(shop.sync("orders"))
     assert shop.read("ordered") == (10, [])
 
     shop.orders.produce([order(0, "paid"), *map(order, range(6, 9))])
-    assert "lacked 1 rows" in str(shop.sync("orders", "--compare"))
+    assert "was missing 1 rows" in str(shop.sync("orders", "--compare"))
     assert shop.read("ordered") == (9, [])
     assert shop.sync("orders", "--accept")["warnings"] == []
     assert shop.read("ordered") == (8, [])

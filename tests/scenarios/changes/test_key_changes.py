@@ -206,7 +206,7 @@ def test_warnings_name_a_rejected_row_until_it_returns_and_compaction_only_if_it
     shop.start(MAXWELL)
     warnings_after("insert", order(1))
     assert "has rejected 1" in warnings_after("update", order(2) | {"note": "x" * 70_000}, order(1))
-    assert "the last change of 1 rows was rejected" in warnings_after("insert", order(3))
+    assert "the last change to 1 rows was rejected" in warnings_after("insert", order(3))
     warnings = warnings_after("insert", order(2))
     assert "rejected" not in warnings and ("the topic is compacted" in warnings) == (policy == "compact")
     assert shop.read("ordered") == (2, [])

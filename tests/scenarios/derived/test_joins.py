@@ -199,4 +199,4 @@ def test_joined_view_keeps_its_two_rounds(servers):
     third = {"joins": {"seller": {"view": "sellers", "key": {"seller_id": "listing.seller"}}}}
     file = servers.write("third.yaml", merged(VISITS, {"joined_views": {"last_seen": third}}))
     done = featuregrid("validate", file, check=False)
-    assert done.returncode == 1 and "`listing.seller` is not known yet" in done.stderr, done.stderr
+    assert done.returncode == 1 and "`listing.seller` is not available here" in done.stderr, done.stderr

@@ -149,7 +149,7 @@ def test_keep_before_false_stores_no_old_row_and_cleans_the_current_ones(servers
 
     for definitions, error in [
         (merged(ORDERS, DROPPING, READER), "which `old_mail` reads"),
-        (merged(ORDERS, DROPPING).replace("after.", ""), "needs a topic of changes"),
+        (merged(ORDERS, DROPPING).replace("after.", ""), "needs a change data capture topic"),
         (merged(ORDERS, LOGINS, DROPPING.replace("orders", "logins")), "needs `row_key`"),
     ]:
         assert error in featuregrid("validate", servers.write("wrong.yaml", definitions), check=False).stderr

@@ -29,7 +29,7 @@ feature_views:
 """
 # A last line for `HEAD`, and a pattern of its error.
 MISTAKES = {
-    "    derived: { x: sum(recent_item) }": "expected numbers; use size",
+    "    derived: { x: sum(recent_item) }": "numbers are expected; use size",
     "    derived: { x: 1 in recent_item }": "each item of the list is .*; convert it",
     "    derived: { x: 'recent[0].prize' }": "no field `prize`.*price",
     "    derived: { x: 'dot(request.two, request.three)' }": "3 numbers, and the first has 2; use two vectors",
@@ -107,7 +107,7 @@ def test_wrong_lists_of_a_request_are_invalid_arguments(servers):
         ("cart_item", ["a"] * 51, [51], "a list of 51 items"),
         ("cart_item", ["a"], [1], "have 1 and 0 items"),
         ("cart_item", ["a"], [2], "`lengths` must add up"),
-        ("cart_item", ["a"], [], "no JSON list"),
+        ("cart_item", ["a"], [], "not a JSON list"),
         ("cart_price", ["1", "a"], [2], "item 1"),
         ("taste", ["1"], [1], "a list of 1 item"),
         ("taste", ["1", "NaN"], [2], "item 1"),

@@ -259,7 +259,7 @@ SINK = "sinks:\n  out: { trigger: event, features: [checkout], kafka: { topic: o
         ("paid: spend", "paid: spent", "no feature view or table `spent`; did you mean `spend`"),
         ("paid: spend", "paid: checkout", "is a joined view; join its feature views"),
         ("paid: spend", "request: spend", "rename the join"),
-        ("  checkout:", "  spend:", "has the name of a feature view or table; rename"),
+        ("  checkout:", "  spend:", "has the same name as a feature view or table; rename"),
         ("merchant_id: paid.shop }", "merchant: paid.shop }", "has no join key `merchant`"),
         ("{ merchant_id: paid.shop }", "{}", "`key` is empty"),
         (
@@ -267,7 +267,7 @@ SINK = "sinks:\n  out: { trigger: event, features: [checkout], kafka: { topic: o
             "merchant_id: merchant.n }",
             "use only request values and results of joins without",
         ),
-        ("merchant_id: paid.shop }", "merchant_id: paid.n / 2 }", "a key is a text or a whole number"),
+        ("merchant_id: paid.shop }", "merchant_id: paid.n / 2 }", "a key must be text or a whole number"),
         ("      paid: spend\n      disputed: user_disputes\n", "", "needs a join without `key`"),
         ("      paid: spend\n", f"{MANY_JOINS}      paid: spend\n", "the limit is 16 joins"),
         ("  user_disputes:", "    derived: { t: hour_of_day(as_of()) + n }\n  user_disputes:", "only in joined views"),

@@ -47,7 +47,7 @@ def test_owner_of_a_source_learns_that_its_import_reaches_others(servers):
     done = node.command("import", "payments", old_events(servers), *UNTIL, env=environment)
     assert "of others" in done.stderr and "buyers" not in done.stdout + done.stderr
     deduplicated = file_of(servers, edited(PLATFORM, {"sources.payments.event_id": "user_id"}))
-    assert "features of others" in refusal(node, "apply", "--only", deduplicated, env=environment)
+    assert "other owners' features" in refusal(node, "apply", "--only", deduplicated, env=environment)
 
 
 def test_start_without_only_removes_no_team(servers):

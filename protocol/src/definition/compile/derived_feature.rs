@@ -183,7 +183,7 @@ impl<'d> DerivedResolver<'d> {
 
         if !view.is_joined && !result_type.is_scalar() {
             let advice =
-                "only a joined view returns a computed list; move it to one, or use size(...), sum(...) or [0]";
+                "only a joined view can return a computed list; move it to a joined view, or use size(...), sum(...) or [0]";
             return reject(
                 errors,
                 name.at,
@@ -191,7 +191,7 @@ impl<'d> DerivedResolver<'d> {
             );
         }
         if !view.is_joined && !formula.of.is_number() {
-            errors.require_level(FormatLevel::FOUR, name.at, "a derived feature that is no number");
+            errors.require_level(FormatLevel::FOUR, name.at, "a derived feature that is not a number");
         }
 
         let default = match written_default {

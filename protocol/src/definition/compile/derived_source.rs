@@ -91,12 +91,12 @@ fn find_parent(
     };
 
     let problem = match sources[at]?.kind {
-        _ if parent.value == name => "is this source itself, which is a cycle; name the source of a topic",
+        _ if parent.value == name => "is this source itself, which is a cycle; name a source that reads a topic",
         SourceKindDraft::ChangingRows { .. } => {
-            "has `row_key`, and so no events; name a source of events, and put its views under `with`"
+            "has `row_key`, so it has no events; name an event source, and put its views under `with`"
         }
-        SourceKindDraft::Table { .. } => "is a table; name the source of a topic, and put the table under `with`",
-        SourceKindDraft::Derived(_) => "is derived itself; name its parent, and put its views under `with`",
+        SourceKindDraft::Table { .. } => "is a table; name a source that reads a topic, and put the table under `with`",
+        SourceKindDraft::Derived(_) => "is itself derived; name its parent, and put its views under `with`",
         SourceKindDraft::Events => return Some(SourceId(at as u16)),
     };
     reject(errors, parent.at, format!("{owner}: {shown} {problem}"))

@@ -85,7 +85,7 @@ impl<'d> FieldResolver<'d> {
 
     fn report_unknown(&self, word: &LocatedText, errors: &mut ErrorCollector) {
         if expression::request_name(&word.value).is_some() {
-            let advice = "it can be used in `derived` only";
+            let advice = "it can only be used in `derived`";
             errors.add(
                 word.at,
                 format!("{} is a request value, which events do not have; {advice}", quoted(&word.value)),
@@ -211,7 +211,7 @@ impl<'d> FieldResolver<'d> {
             && field.rules.reading == ReadingVersion::Two
         {
             let line = typed_declaration(field, "decimal(2)");
-            let advice = format!("write {line} with the digits that it has after the point, or `type: int`");
+            let advice = format!("write {line} with its number of decimal places, or `type: int`");
             errors.add(word.at, format!("{name} is used as a number and has no type; {advice}"));
         }
         Some(inferred_type(class))

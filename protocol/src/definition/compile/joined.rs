@@ -103,9 +103,9 @@ fn requested_keys(joins: &[JoinPlan], views: &[ViewPlan]) -> Vec<String> {
 
 fn check_shape(draft: &JoinedViewDraft, file: &DefinitionsDraft, errors: &mut ErrorCollector) -> Option<()> {
     let problem = if file.view_names().any(|name| name == draft.name.value) {
-        "has the name of a feature view or table; rename one of them".to_owned()
+        "has the same name as a feature view or table; rename one of them".to_owned()
     } else if draft.joins.iter().all(|join| join.key.is_some()) {
-        "needs a join without `key`, whose join keys a read sends; add one".to_owned()
+        "needs a join without `key`, which defines the join keys of a read; add one".to_owned()
     } else if draft.derived.is_empty() || draft.derived.len() > FEATURES_PER_VIEW_MAX {
         format!("needs 1 to {FEATURES_PER_VIEW_MAX} results under `derived`")
     } else {
@@ -208,12 +208,12 @@ fn resolve_key(
     };
     let resolve_part = |name: &str| {
         let Some((_, formula)) = parts.iter().find(|(part, _)| part.value == name) else {
-            let message = format!("{owner}: {} is missing, a join key of {}; add it", quoted(name), quoted(&view.name));
+            let message = format!("{owner}: {} is missing, but is a join key of {}; add it", quoted(name), quoted(&view.name));
             return reject(errors, join.name.at, message);
         };
         if let Some(used) = formula.names().iter().find(|used| !is_available(&used.value)) {
             let advice = "use only request values and results of joins without `key`";
-            return reject(errors, used.at, format!("{owner}: {} is not known yet; {advice}", quoted(&used.value)));
+            return reject(errors, used.at, format!("{owner}: {} is not available here; {advice}", quoted(&used.value)));
         }
         let checked = resolver.check(formula, errors)?;
         let checked = check_key_type(&owner, formula, checked, errors)?;
@@ -248,7 +248,7 @@ pub(super) fn check_key_type(
     if checked.of == ValueType::Text || checked.of.scale() == Some(0) {
         return Some(checked);
     }
-    let advice = "a key is a text or a whole number, so convert it with string(...) or int(...)";
+    let advice = "a key must be text or a whole number, so convert it with string(...) or int(...)";
     reject(errors, formula.at, format!("{owner}: this is {}; {advice}", checked.of))
 }
 

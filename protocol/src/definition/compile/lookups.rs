@@ -72,7 +72,7 @@ impl LookupScope<'_> {
         let errors_before = errors.len();
         for ComputedFieldDraft { name, .. } in computed.iter().filter(|field| fields.contains(&field.name.value)) {
             let [field, parent] = [name.value.as_str(), &inherited.name].map(quoted);
-            let advice = "remove or rename this one, or give the field of the parent another name";
+            let advice = "remove or rename this one, or give the parent's field a different name";
             errors.add(name.at, format!("the field {field} is inherited from {parent}; {advice}"));
         }
         let uses = find_uses(lookups, computed, errors);
@@ -160,7 +160,7 @@ impl LookupResolver<'_, '_> {
                 checked.visit(&mut |part| operations += usize::from(!part.arguments().is_empty()));
             }
             if operations > FIELD_PARTS_MAX {
-                let problem = format!("has more than {FIELD_PARTS_MAX} operations with the fields that it uses");
+                let problem = format!("has more than {FIELD_PARTS_MAX} operations including the fields that it uses");
                 checked = reject(self.errors, name.at, format!("{} {problem}; simplify it", quoted(&name.value)));
             }
             self.fields.add_computed(&name.value, checked);
@@ -196,7 +196,7 @@ impl LookupResolver<'_, '_> {
         added.into_iter().collect::<Option<()>>()?;
         self.derived.lookups.push(lookup);
         if self.round(self.derived.lookups.len() - 1) > LOOKUP_ROUNDS_MAX {
-            let problem = format!("needs more than {LOOKUP_ROUNDS_MAX} rounds of lookups for its key, the limit");
+            let problem = format!("needs more than the limit of {LOOKUP_ROUNDS_MAX} rounds of lookups for its key");
             let advice = "put the key into an earlier table, or use a second derived source";
             return reject(self.errors, *at, format!("lookup {} {problem}; {advice}", quoted(name)));
         }
@@ -248,7 +248,7 @@ impl LookupResolver<'_, '_> {
             return Some(());
         }
         let advice = "a lookup can use only those above it, so that there is no cycle; change their order";
-        reject(self.errors, name.at, format!("{owner}: {} is not known yet; {advice}", quoted(&name.value)))
+        reject(self.errors, name.at, format!("{owner}: {} is not available here; {advice}", quoted(&name.value)))
     }
 
     /// Checks that a field is available. `purpose` ends the error message with the field's role and a remedy.
@@ -271,8 +271,8 @@ impl LookupResolver<'_, '_> {
         let (_, name) = used.value.split_once('.')?;
         let not_scalar = |of: &str| {
             let advice = match view.table {
-                Some(_) => "a lookup gives single values, so read this in a joined view instead",
-                None => "a lookup gives single values, so compute one in its view, or read this in a joined view",
+                Some(_) => "a lookup returns single values, so read this in a joined view instead",
+                None => "a lookup returns single values, so compute one in its view, or read this in a joined view",
             };
             format!("{} is {of}; {advice}", quoted(&used.value))
         };
@@ -329,7 +329,7 @@ impl LookupResolver<'_, '_> {
             let FormulaInput::Request(sent) = input else { continue };
             let name = LocatedText { at: used.at, value: view.request[sent].name.clone() };
             let ResultType::Scalar(of) = view.request[sent].kind.into() else {
-                let problem = "is a list, which no event has; look up a result that does not use it";
+                let problem = "is a list, which events cannot contain; look up a result that does not use it";
                 return reject(
                     self.errors,
                     used.at,

@@ -554,6 +554,6 @@ fn check_entity_bytes(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, 
         );
         errors.add(view.name.at, message);
     } else if largest.bytes() > limits::ENTITY_BYTES_MAX {
-        errors.require_level(FormatLevel::FIVE, view.name.at, "so large an entity");
+        errors.require_level(FormatLevel::FIVE, view.name.at, "an entity of this size");
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
     let mut refuse = |at: TextLocation, what: &str, why: &str| {
         errors.add(at, format!("{what} does not work with `row_key`, because {why}"));
     };
-    let no_times = |remedy: &str| format!("the times of single rows are not stored; {remedy}");
+    let no_times = |remedy: &str| format!("the times of individual rows are not stored; {remedy}");
     if let Some(max_age) = draft.max_age {
         refuse(max_age.at, "`max_age`", &no_times("remove it, and `count` the rows of such a window"));
     }
@@ -61,10 +61,10 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
                 Operator::Histogram | Operator::Any | Operator::All => "use `count` with `where`".to_owned(),
                 _ => format!("use count, rate, sum, mean, variance, stddev or a `decayed_` one, {AS_TABLE}"),
             };
-            refuse(at, &quoted(first.operator.name()), &format!("a changed row cannot be taken out of it; {remedy}"));
+            refuse(at, &quoted(first.operator.name()), &format!("a changed row cannot be retracted from it; {remedy}"));
         } else if let MeasureType::WideDecimals(scale) = view.measures[first.measure].items() {
             let why =
-                format!("a changed row cannot be taken out of its totals; write decimal({scale}), which has 18 digits");
+                format!("a changed row cannot be retracted from its totals; write decimal({scale}), which has 18 digits");
             refuse(at, &format!("decimal(38, {scale})"), &why);
         } else if first.named.shift == WindowShift::Current {
             refuse(at, "`exclude_current`", &no_times("remove it"));
@@ -107,7 +107,7 @@ pub(super) fn check_unchanged(draft: &SourceDraft, now: &SourcePlan, before: &So
 
     for (has_changed, at, what) in settings {
         if has_changed && let Some(at) = at {
-            let why = "the rows and the history of a source with `row_key` depend on that";
+            let why = "the rows and history of a source with `row_key` depend on it";
             errors.add(
                 at,
                 format!("{what} cannot change, because {why}; rename the source, which loads its topic again"),

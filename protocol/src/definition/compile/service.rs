@@ -99,7 +99,7 @@ fn report_duplicate(
         format!("feature service {owner}: {shown} of {} is listed twice; remove one of the entries", quoted(view))
     } else {
         format!(
-            "feature service {owner}: both {} and {} have a result {shown}; rename the feature in one of them, for example to `{view}_{name}`, or list single results, for example `{view}:NAME`",
+            "feature service {owner}: both {} and {} have a result {shown}; rename the feature in one of them, for example to `{view}_{name}`, or list individual results, for example `{view}:NAME`",
             quoted(before),
             quoted(view)
         )

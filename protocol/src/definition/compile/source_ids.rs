@@ -72,7 +72,7 @@ fn has_room(sources: &[Option<&SourceDraft>], new: &SourceDraft, errors: &mut Er
         return false;
     }
     if sources.len() >= SOURCE_IDS_END {
-        let limit = format!("a cluster can have at most {SOURCES_EVER_MAX} sources and tables in its life");
+        let limit = format!("a cluster can have at most {SOURCES_EVER_MAX} sources and tables over its lifetime");
         errors
             .add(new.name.at, format!("{limit}, including the removed ones; see docs/start/limits.md#lifetime-limits"));
         return false;

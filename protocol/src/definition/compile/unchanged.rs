@@ -75,7 +75,7 @@ fn conflicting_kind(draft: &SourceDraft, before: &SourcePlan, previous: &Plan) -
             Some("a source without `row_key`".to_owned())
         }
         (SourceKind::Events | SourceKind::Derived(_), Table { .. }) => Some("a source".to_owned()),
-        (SourceKind::Events, Derived(_)) => Some("the source of a topic".to_owned()),
+        (SourceKind::Events, Derived(_)) => Some("a source that reads a topic".to_owned()),
         (SourceKind::Derived(was), Events | Derived(_)) => Some(format!("derived from {}", quoted(&was.parent_name))),
     }
 }
@@ -99,7 +99,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
         let was = quoted(&before.topic);
         errors.add(
             topic.at,
-            format!("`topic` is {was} in the running cluster and cannot change while it is read; {advice}"),
+            format!("`topic` is {was} in the running cluster and cannot change while it is being read; {advice}"),
         );
     }
 
@@ -145,7 +145,7 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
     let was = before.allowed_lateness;
     if lateness.value < was {
         let message = format!(
-            "`allowed_lateness` is {was} in the running cluster and cannot become lower, because its state depends on it; keep it, or {}",
+            "`allowed_lateness` is {was} in the running cluster and cannot be lowered, because its state depends on it; keep it, or {}",
             remedy(before)
         );
         return errors.add(lateness.at, message);
@@ -176,7 +176,7 @@ fn check_id_retention(draft: &SourceDraft, before: &SourcePlan, errors: &mut Err
     if after.id_retention() < before.id_retention() && !enabled(Mutation::M8ForgetsIdsSooner) {
         let was = before.id_retention();
         let message = format!(
-            "event ids are known for {was} in the running cluster, and that cannot become shorter; write `dedup_window: {was}` or more, or {}",
+            "event ids are remembered for {was} in the running cluster, and that cannot be shortened; write `dedup_window: {was}` or more, or {}",
             remedy(before)
         );
         errors.add(dedup_window.map_or(draft.name.at, |window| window.at), message);

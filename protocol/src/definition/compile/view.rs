@@ -340,7 +340,7 @@ fn resolve_feature(
     let default = match &feature.default {
         None => None,
         Some(word) if !record.fields.is_empty() => {
-            return reject(errors, word.at, "`default`: a list of fields has none; use coalesce(...) under `derived`");
+            return reject(errors, word.at, "`default`: a list of fields cannot have a default; use coalesce(...) under `derived`");
         }
         Some(word) => Some(default(word, measure.result_type(*operator, None), errors)?),
     };
@@ -362,10 +362,10 @@ fn text_limit(
 ) -> Option<u16> {
     if measure.items() != MeasureType::Texts {
         let why = if feature.fields.is_empty() {
-            "this feature keeps no texts; remove it".to_owned()
+            "this feature does not store text; remove it".to_owned()
         } else {
             let most = limits::TEXT_BYTES_MAX;
-            format!("the texts in a list of fields have at most {most} bytes; use a field with truncate(TEXT, {most})")
+            format!("text in a list of fields can have at most {most} bytes; use a field with truncate(TEXT, {most})")
         };
         return reject(errors, feature.text_limit?.at, format!("`max_text_bytes`: {why}"));
     }
@@ -383,10 +383,10 @@ pub(super) fn default(
     errors: &mut ErrorCollector,
 ) -> Option<ConstantValue> {
     if let ResultType::Vector(_) = result_type {
-        return reject(errors, word.at, "`default`: a vector has none; remove `default`");
+        return reject(errors, word.at, "`default`: a vector cannot have a default; remove `default`");
     }
     if result_type.is_native_list() {
-        return reject(errors, word.at, "`default`: a list has none; remove `default`");
+        return reject(errors, word.at, "`default`: a list cannot have a default; remove `default`");
     }
     let ResultType::Scalar(of) = result_type else {
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
@@ -405,7 +405,7 @@ pub(super) fn default(
             reject(
                 errors,
                 word.at,
-                format!("`default`: the text is longer than {most} bytes, the limit for texts of events"),
+                format!("`default`: the text is longer than {most} bytes, the limit for text in events"),
             )
         }
         (ValueType::Text, text) => Some(ConstantValue::Text(text.to_owned())),

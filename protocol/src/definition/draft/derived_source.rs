@@ -41,7 +41,7 @@ pub(super) const FIELD: SectionKeys = SectionKeys {
     known: &["expr"],
     unsupported: &[
         ("path", "reads the record; declare this field in the parent, or write NAME: LOOKUP.RESULT"),
-        ("type", "follows from the expression; remove it, or convert the value, for example with decimal(..., 2)"),
+        ("type", "is inferred from the expression; remove it, or convert the value, for example with decimal(..., 2)"),
     ],
 };
 

@@ -72,7 +72,7 @@ fn check_computed_keys(section: &YamlSection<'_>, owner: &str, errors: &mut Erro
         errors.require_level(FormatLevel::FIVE, key.at, format!("{} of a computed field", quoted(&key.value)));
     }
     if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr" && !is_metadata(key)) {
-        let advice = "which gives its type and replaces its path; remove this key";
+        let advice = "which determines its type and replaces its path; remove this key";
         errors.add(key.at, format!("{owner} has `expr`, {advice}"));
     }
 }

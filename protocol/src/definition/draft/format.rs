@@ -78,7 +78,7 @@ pub(super) fn check_paths(source: &SourceDraft, errors: &mut ErrorCollector) {
     let format = source.format.as_ref().map(|format| &format.value);
     if format.is_some_and(|format| !format.is_binary()) {
         for (at, field) in fields.clone().filter(|(_, field)| field.from == RecordPart::Schema) {
-            let why = "`from: schema` needs Avro or Protobuf; write the path of a value that tells the type";
+            let why = "`from: schema` needs Avro or Protobuf; write the path of a value that identifies the type";
             errors.add(at, format!("{}: {why}", quoted(&field.name)));
         }
     }

@@ -59,7 +59,7 @@ fn obstacles(section: &YamlSection<'_>, fields: &[FieldDraft], timestamp: Option
 
     let mut obstacles = Vec::new();
     if images.is_empty() || section.get("files").is_some() {
-        obstacles.push("needs a topic of changes, with paths such as `after.total`; remove it".to_owned());
+        obstacles.push("needs a change data capture topic, with paths such as `after.total`; remove it".to_owned());
     }
     for field in fields {
         if let Some(image) = images.iter().find(|image| field.reads(image)) {

@@ -80,7 +80,7 @@ pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
                 && let Some(other) = others.find(|other| other.value == value.name.value)
             {
                 let message =
-                    format!("the request value {} exists in {} too", quoted(&other.value), errors.line_name(other.at));
+                    format!("the request value {} also exists in {}", quoted(&other.value), errors.line_name(other.at));
                 errors.add(value.name.at, format!("{message}; rename one of them"));
             }
             values.push(value);

@@ -14,14 +14,14 @@ const NEVER_LATE: &str = "no row is late, however old it is";
 const REPLACES_ITSELF: &str = "a repeated record only replaces its row";
 /// The source settings that cannot be combined with `row_key`, each with the reason.
 const REFUSED_KEYS: [(&str, &str); 8] = [
-    ("push_returns", "a push of a row returns no features"),
+    ("push_returns", "pushing a row returns no features"),
     ("event_id", REPLACES_ITSELF),
     ("dedup_window", REPLACES_ITSELF),
     ("explode", "each record is one row"),
     ("allowed_lateness", NEVER_LATE),
     ("lateness_clock", NEVER_LATE),
     ("late_policy", NEVER_LATE),
-    ("undated", "a row is judged at the time of its load"),
+    ("undated", "a row is checked against its load time"),
 ];
 
 pub(super) fn read(

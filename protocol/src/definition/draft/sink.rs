@@ -178,7 +178,7 @@ fn interval_length(
     let every = section.span("every", EVALUATION_TIME_STEP..=EVERY_MAX, errors)?;
     let mut refuse = |why: &str| reject(errors, every.at, format!("{}: {why}", section.label("every")));
     if matches!(trigger, SinkTrigger::Read) {
-        return refuse("reads have no intervals; remove it");
+        return refuse("intervals do not apply to reads; remove it");
     }
     if every.value.0 % EVALUATION_TIME_STEP.0 != 0 {
         return refuse("intervals close at multiples of 5s; write one");

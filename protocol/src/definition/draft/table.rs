@@ -40,9 +40,9 @@ pub(super) const TABLE: SectionKeys = SectionKeys {
         "max_rejected",
     ],
     unsupported: &[
-        ("event_timestamp", "belongs to sources; a table of files can have a `timestamp`"),
+        ("event_timestamp", "only applies to sources; a table of files can have a `timestamp`"),
         ("reading", "is always 2 in a table; remove it"),
-        ("row_key", "belongs to sources; the `entity` identifies the rows of a table"),
+        ("row_key", "only applies to sources; the `entity` identifies the rows of a table"),
     ],
 };
 pub(super) const FILES: SectionKeys = SectionKeys { known: &["connection", "path", "check"], unsupported: &[] };
@@ -228,7 +228,7 @@ fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Dated
         return None;
     };
     if section.get("kafka").is_some() {
-        let advice = "the rows of a topic count from the moment they are loaded; remove it, or use `files`";
+        let advice = "rows from a topic take effect as soon as they are loaded; remove it, or use `files`";
         return reject(errors, timestamp.at, format!("{}: {advice}", section.label("timestamp")));
     }
 
@@ -258,8 +258,8 @@ fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors:
         errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
     }
     if has_files && field.rules.is_local {
-        let advice = "export local times as texts, to which `zone` alone applies";
-        errors.add(at, format!("{}: a table of files has no `local`; {advice}", quoted(&field.name)));
+        let advice = "export local times as text, which needs only `zone`";
+        errors.add(at, format!("{}: a table of files does not support `local`; {advice}", quoted(&field.name)));
     }
     if has_files && let Some(PathStep::Name(column)) = field.path.first_mut() {
         *column = folded_name(column).collect();

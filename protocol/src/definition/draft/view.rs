@@ -104,8 +104,8 @@ pub(super) const FEATURE: SectionKeys = SectionKeys {
         ("order_by", NOT_SUPPORTED),
         ("avg", "is not an operator; did you mean `mean`?"),
         ("average", "is not an operator; did you mean `mean`?"),
-        ("std", "is not an operator; did you mean `stddev`? That of pandas and SQL is `stddev_sample`"),
-        ("var", "is not an operator; did you mean `variance`? That of pandas and SQL is `variance_sample`"),
+        ("std", "is not an operator; did you mean `stddev`? The equivalent of the pandas and SQL function is `stddev_sample`"),
+        ("var", "is not an operator; did you mean `variance`? The equivalent of the pandas and SQL function is `variance_sample`"),
         ("nunique", "is not an operator; did you mean `distinct_count`?"),
         ("count_distinct", "is not an operator; did you mean `distinct_count`?"),
         ("quantile", "is not an operator; did you mean `percentile`, with a `p` from 0 to 100?"),
@@ -409,7 +409,7 @@ fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut Error
 
     let limit = if node.is_some() { section.count(KEY, 1..=most, errors)? } else { default };
     if let Some(k) = operator.list_length().filter(|k| usize::from(*k) > limit) {
-        let advice = format!("write `{KEY}` with the number of different values that an entity can have, at least {k}");
+        let advice = format!("write `{KEY}` with the number of distinct values that an entity can have, at least {k}");
         errors.add(section.get("k")?.at, format!("{}: only {limit} values are counted; {advice}", section.label("k")));
     }
     (limit != default).then_some(limit as u32)

@@ -260,7 +260,7 @@ pub(super) fn check_baseline(
     }
     let has_other_tiles = results.iter().any(|result| result.window.quarters() != window.quarters());
     if has_other_tiles {
-        let why = "a calendar quarter or year goes only with another one of its zone; write, for example, 90d or 365d";
+        let why = "a calendar quarter or year can only be combined with another one in the same time zone; write, for example, 90d or 365d";
         errors.add(node.at, format!("{}: {why}", section.label("baseline")));
     }
 

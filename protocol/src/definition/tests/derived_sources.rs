@@ -107,19 +107,18 @@ fn the_parent_is_the_source_of_a_topic() {
         (
             "from: payments",
             "from: enriched",
-            "12:11 source `enriched`, `from`: `enriched` is this source itself, which is a cycle; name the source of \
-             a topic",
+            "12:11 source `enriched`, `from`: `enriched` is this source itself, which is a cycle; name a source that reads a topic",
         ),
         (
             "from: payments",
             "from: merchants",
-            "12:11 source `enriched`, `from`: `merchants` is a table; name the source of a topic, and put the table \
+            "12:11 source `enriched`, `from`: `merchants` is a table; name a source that reads a topic, and put the table \
              under `with`",
         ),
         (
             "tables:",
             second,
-            "19:19 source `second`, `from`: `enriched` is derived itself; name its parent, and put its views under \
+            "19:19 source `second`, `from`: `enriched` is itself derived; name its parent, and put its views under \
              `with`",
         ),
     ]);
@@ -137,7 +136,7 @@ fn cycles_are_refused() {
         (
             "merchant: merchants",
             "merchant: { view: merchants, key: { merchant_id: category } }",
-            "14:56 lookup `merchant`: `category` is not known yet; a lookup can use only those above it, so that \
+            "14:56 lookup `merchant`: `category` is not available here; a lookup can use only those above it, so that \
              there is no cycle; change their order",
         ),
         (
@@ -155,7 +154,7 @@ fn errors_of_lookups_and_fields_say_what_to_write() {
         (
             "category: merchant.",
             "amount: merchant.",
-            "17:7 the field `amount` is inherited from `payments`; remove or rename this one, or give the field of the parent another name",
+            "17:7 the field `amount` is inherited from `payments`; remove or rename this one, or give the parent's field a different name",
         ),
         (
             "merchant.category",
@@ -176,7 +175,7 @@ fn errors_of_lookups_and_fields_say_what_to_write() {
         (
             "before.usual",
             "before.recent",
-            "18:26 `before.recent` is a list of at most 3 items, each a whole number; a lookup gives single values, \
+            "18:26 `before.recent` is a list of at most 3 items, each a whole number; a lookup returns single values, \
              so compute one in its view, or read this in a joined view",
         ),
         (
@@ -213,7 +212,7 @@ fn keys_have_at_most_four_rounds() {
     };
     assert_eq!(enriched(&with_rounds(4)).needs(3), [2]);
     let advice = "put the key into an earlier table, or use a second derived source";
-    let error = format!("18:7 lookup `m5` needs more than 4 rounds of lookups for its key, the limit; {advice}");
+    let error = format!("18:7 lookup `m5` needs more than the limit of 4 rounds of lookups for its key; {advice}");
     assert_eq!(mistakes(&with_rounds(5), None), [error]);
 }
 

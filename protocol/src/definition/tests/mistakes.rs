@@ -295,7 +295,7 @@ fn invalid_sections_are_reported() {
         (
             "free: free }",
             "free: { expr: lower(kind), type: text } }",
-            "8:174 field `free` has `expr`, which gives its type and replaces its path; remove this key",
+            "8:174 field `free` has `expr`, which determines its type and replaces its path; remove this key",
         ),
         ("free: free }", "free: { expr: lower(kin) } }", "8:167 the source has no field `kin`; did you mean"),
         (
@@ -484,7 +484,7 @@ fn invalid_sections_are_reported() {
         (
             "    source: s\n",
             "    source: s\n    request: { x: int }\n    where: request.x > 1\n",
-            "15:12 `request.x` is a request value, which events do not have; it can be used in `derived` only",
+            "15:12 `request.x` is a request value, which events do not have; it can only be used in `derived`",
         ),
         (
             "    source: s\n",
@@ -530,7 +530,7 @@ fn duplicate_or_unknown_service_results_are_rejected() {
     for (entries, want) in [
         (
             "[v, w]",
-            "21:12 feature service `one`: both `v` and `w` have a result `a_5m`; rename the feature in one of them, for example to `w_a_5m`, or list single results, for example `w:NAME`",
+            "21:12 feature service `one`: both `v` and `w` have a result `a_5m`; rename the feature in one of them, for example to `w_a_5m`, or list individual results, for example `w:NAME`",
         ),
         ("[w:a_1h, v, w:a_1h]", "21:20 feature service `one`: `w:a_1h` is listed twice"),
         ("[w, w:a_1h]", "21:12 feature service `one`: `a_1h` of `w` is listed twice; remove one of the entries"),
@@ -562,7 +562,7 @@ fn invalid_yaml_is_reported() {
         ),
         (
             "a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: b}}}}}}}}}}}}}}}}\n",
-            "1:64 this is nested more than 16 levels deep, the limit",
+            "1:64 this is nested deeper than the limit of 16 levels",
         ),
     ] {
         let got = mistakes(text, None);

@@ -36,7 +36,7 @@ fn each_error_has_its_line_and_a_remedy() {
         ("EVENT, redis: { connection: a, entity_types: { user: int64 } }", "write one of user_id"),
         ("EVENT, model: { connection: m, inputs: [kind] }, TO", "lists no field or feature `kind`"),
         ("every: 7s, features: [v], TO", "multiples of 5s"),
-        ("every: 1m, features: [v], TO", "`so_far` has just begun whenever an interval closes; list a rolling window"),
+        ("every: 1m, features: [v], TO", "`so_far` has only just started whenever an interval closes; list a rolling window"),
         ("every: 1m, wait: 3m, features: [v:amount], TO", "write 150s or less"),
         ("every: 1m, fields: [kind], features: [v:amount], TO", "needs an event"),
         ("every: 1m, becomes: amount > 1, features: [v:amount], TO", "use its current value in `where`"),
@@ -102,7 +102,7 @@ fn only_a_sink_over_lookups_has_the_flag_and_its_model_does_not_get_it() {
 fn a_sink_over_lookups_can_neither_loop_nor_deadlock_nor_hide_its_flag() {
     for (text, expected) in [
         (with_lookups("features: [w], kafka: { topic: t }"), "feeds its own source"),
-        (with_lookups("features: [v, w], behind: pause, TO"), "needs views of one entity and source"),
+        (with_lookups("features: [v, w], behind: pause, TO"), "needs views with the same entity and source"),
         (with_lookups("features: [w], behind: pause, TO"), "views of a derived source"),
         (with_lookups("features: [w], TO").replace("most", "inexact_input"), "a column that sinks add"),
     ] {

@@ -169,7 +169,7 @@ fn limited_rights_name_only_what_they_may_read() {
     check("  next: [spend:n, both]").unwrap();
     assert_refused(check("  next: [risk:score]"), "read view `risk`");
     assert_refused(check("  next: [missing]"), "read view `missing`");
-    assert_refused(check("  risk: [both]"), "names of others");
+    assert_refused(check("  risk: [both]"), "names that belong to other owners");
     assert_refused(check("feature_views: { v: { entity: user, source: s } }"), "read source `s`");
     assert_refused(rights.check(cluster().text(), &only(FRAUD_TEAM)), "objects of owner `fraud`");
     assert_refused(rights.check(cluster().text(), &all(&[ADS])), "add --only");
@@ -180,7 +180,7 @@ fn limited_rights_name_only_what_they_may_read() {
     };
     effects(&[SHARED, FRAUD_TEAM, &sink("")]).unwrap();
     assert_refused(effects(&[SHARED, FRAUD_TEAM, &sink("fields: [x],")]), "read source `s`");
-    assert_refused(effects(&[&SHARED.replace("path: x", "path: y"), FRAUD_TEAM, ADS]), "features of others");
+    assert_refused(effects(&[&SHARED.replace("path: x", "path: y"), FRAUD_TEAM, ADS]), "other owners' features");
 }
 
 #[test]

@@ -69,7 +69,7 @@ fn limit_of_texts_falls_with_their_number() {
 #[test]
 fn limit_is_refused_where_it_has_no_effect() {
     for (feature, advice) in [
-        ("{ sum: amount, max_text_bytes: 300, window: 1h }", "keeps no texts"),
+        ("{ sum: amount, max_text_bytes: 300, window: 1h }", "does not store text"),
         ("{ last_n: [note, amount], n: 2, max_text_bytes: 300, window: 1h }", "truncate(TEXT, 128)"),
         ("{ last: note, max_text_bytes: 2049, window: 1h }", "from 128 to 2048"),
     ] {

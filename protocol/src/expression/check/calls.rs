@@ -256,7 +256,7 @@ impl TypeChecker<'_> {
     /// Checks that the replacement text `tree` refers only to groups that the pattern `matched` has.
     fn replacement(&mut self, matched: &SyntaxTree, tree: &SyntaxTree) -> Option<Expression> {
         let (SyntaxKind::Text(matched), SyntaxKind::Text(text)) = (&matched.shape, &tree.shape) else {
-            return self.reject(tree.at, "write the replacement as a text, for example \"\" or \"${1}\"");
+            return self.reject(tree.at, "write the replacement as a string, for example \"\" or \"${1}\"");
         };
         let compiled = match character_pattern(matched) {
             Ok(compiled) => compiled,
@@ -271,12 +271,12 @@ impl TypeChecker<'_> {
 
     fn pattern(&mut self, tree: &SyntaxTree, needs_group: bool) -> Option<Expression> {
         let SyntaxKind::Text(text) = &tree.shape else {
-            return self.reject(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
+            return self.reject(tree.at, "write the regular expression as a string, for example \"^[a-z]+$\"");
         };
         match tree.patterns.compile(text) {
             // `captures_len` counts the whole match as a group.
             Ok(compiled) if needs_group && compiled.captures_len() < 2 => {
-                self.reject(tree.at, "put the wanted part in parentheses, for example \"user=([a-z]+)\"")
+                self.reject(tree.at, "put the part to capture in parentheses, for example \"user=([a-z]+)\"")
             }
             Ok(_) => Some(Expression::literal(ExpressionLiteral::Text(text.clone()), ValueType::Text)),
             Err(wrong) => self.reject(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),

@@ -235,9 +235,9 @@ impl TypeChecker<'_> {
             _ => {
                 let list = self.values(&trees[0])?;
                 if matches!(function, ListFunction::Sum | ListFunction::Mean) && !list.of.is_number() {
-                    let advice = "use size(...) to count them, or .map(x, ...) to make numbers of them";
+                    let advice = "use size(...) to count them, or .map(x, ...) to convert them to numbers";
                     return self
-                        .reject(trees[0].at, format!("each item is {}, but expected numbers; {advice}", list.of));
+                        .reject(trees[0].at, format!("each item is {}, but numbers are expected; {advice}", list.of));
                 }
                 let of = if function == ListFunction::Mean { ValueType::Float } else { list.of };
                 Some(function.call(vec![list], of).into())

@@ -91,7 +91,7 @@ fn type_errors_state_the_expected_input() {
         ("country in country", "12 expected a list after `in`, for example [\"web\", \"app\"]"),
         (
             "hour_of_day(born, 'Mars')",
-            "19 `Mars` is not a time zone; write a name of the IANA database, for example Europe/Berlin",
+            "19 `Mars` is not a time zone; write a name from the IANA database, for example Europe/Berlin",
         ),
         ("hour_of_day(born, 'Europe/Pariss')", "19 `Europe/Pariss` is not a time zone; did you mean `Europe/Paris`?"),
         ("country.matches('(')", "17 `(` is not a valid regular expression: error: unclosed group"),

@@ -42,7 +42,7 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
     }
 
     match found {
-        '"' | '\'' => (at, format!("this text is not closed; end it with {found}")),
+        '"' | '\'' => (at, format!("this string is not closed; end it with {found}")),
         ')' | ']' | '}' => (at, format!("unexpected `{found}`; remove it")),
         c if OPERATOR_CHARS.contains(*c) => sign(text, at),
         c if is_token_char(*c) => unexpected_token(text, at, before),

@@ -34,7 +34,7 @@ pub(super) fn check(text: &str) -> Result<(), String> {
     }
     let other_bytes = if bytes > EXPRESSION_BYTES_MAX { bytes - list_bytes(text) } else { bytes };
     if other_bytes > EXPRESSION_BYTES_MAX {
-        let exception = "apart from lists of plain texts and numbers";
+        let exception = "excluding lists of string and number literals";
         return Err(format!(
             "the expression has {other_bytes} bytes; the limit is {EXPRESSION_BYTES_MAX}, {exception}"
         ));

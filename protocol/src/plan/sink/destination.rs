@@ -58,13 +58,13 @@ impl HttpDestination {
         let name = name.to_ascii_lowercase();
         let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
         if name.is_empty() || !name.bytes().all(is_token) {
-            Err("this is not the name of a header; write letters, digits and `-`")
+            Err("this is not a valid header name; write letters, digits and `-`")
         } else if ["content-length", "host", "idempotency-key", "transfer-encoding"].contains(&name.as_str())
             || name.starts_with("featuregrid-")
         {
             Err("featuregrid sets this header itself; remove it")
         } else if !value.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {
-            Err("the value of a header is one line of ASCII characters")
+            Err("a header value must be one line of ASCII characters")
         } else {
             Ok(())
         }

@@ -30,7 +30,7 @@ pub(super) fn compile(document: &SchemaDocument) -> Result<CompiledFile, String>
         Ok(compiler.descriptor_pool().get_file_by_name(MAIN))
     });
     let compiled = outcome.unwrap_or_else(|_| Err("it is not a valid descriptor".to_owned()))?;
-    let file = compiled.filter(|file| file.messages().len() > 0).ok_or("it has no message")?;
+    let file = compiled.filter(|file| file.messages().len() > 0).ok_or("it defines no message")?;
 
     let is_referenced = |name: &str| document.references.iter().any(|(reference, _)| reference == name);
     let is_new = |name: &str| implied_from_level_three(name).is_some() && !is_referenced(name);

@@ -99,10 +99,10 @@ async fn request_values_are_used_by_reads_and_pushes() {
         (vec![column("country", Values::Ints(Ints { values: vec![49] }), &[])], "declares text"),
         (vec![column("country", texts(&["DE", "FR"]), &[])], "has 2 values for 1 entities"),
         (vec![column("country", texts(&["DE"]), &[]); 2], "`country` is sent twice"),
-        (vec![column("country", texts(&["DE"]), &[1])], "nulls name an entity"),
+        (vec![column("country", texts(&["DE"]), &[1])], "`nulls` has an index that is out of range"),
         (
             vec![RequestColumn::default(); 262_145],
-            "262145 request values for 1 entities are too many; the limit is 262144 in all: split the read",
+            "262145 request values for 1 entities are too many; the limit is 262144 in total: split the read",
         ),
     ] {
         let refused = GetFeaturesRequest { request: columns.clone(), ..request(&["u1"]) };

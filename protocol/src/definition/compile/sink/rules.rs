@@ -47,8 +47,8 @@ pub(super) fn check(
 fn trigger_conflict(sink: &SinkPlan) -> Option<&'static str> {
     let needs_log = sink.is_cache() || sink.is_transactional() || sink.pauses_ingest;
     (needs_log && !sink.follows_log()).then_some(match sink.decision {
-        Some(_) => "a decision log does not work with `redis`, `exactly_once` and `behind: pause`; remove that key",
-        None => "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger",
+        Some(_) => "a decision log does not work with `redis`, `exactly_once` or `behind: pause`; remove that key",
+        None => "`trigger: read` does not work with `redis`, `exactly_once` or `behind: pause`; use another trigger",
     })
 }
 
@@ -60,7 +60,7 @@ fn pause_deadlock(sink: &SinkPlan, plan: &Plan) -> Option<&'static str> {
     // A view of another entity or source is read from other replicas, which answer only after they have ingested their
     // backlog.
     if sink.views.iter().any(|view| view.is_joined) {
-        return Some("`behind: pause` needs views of one entity and source; remove it");
+        return Some("`behind: pause` needs views with the same entity and source; remove it");
     }
     // After a restart, the backlog would wait for the source's lookups, which are answered only after the backlog.
     if plan.sources.is_derived(sink.source) {
@@ -136,7 +136,7 @@ fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {
     let empty =
         features.find(|feature| matches!(feature.window, Window::Tumbling { span } if every.0 % span.0 == 0))?;
     let advice = "list a rolling window, or a tumbling one that is complete";
-    Some(format!("the window of {} has just begun whenever an interval closes; {advice}", quoted(&empty.name)))
+    Some(format!("the window of {} has only just started whenever an interval closes; {advice}", quoted(&empty.name)))
 }
 
 /// Rejects a model input that the model's tensors cannot represent.

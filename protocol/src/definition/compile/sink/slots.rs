@@ -219,7 +219,7 @@ impl<'p> SlotResolver<'p> {
             && !self.sink.is_cache();
         if is_joined && !may_join {
             let why =
-                "has another entity or source than the first view, which `change`, `every` and `redis` do not allow";
+                "has a different entity or source from the first view, which `change`, `every` and `redis` do not allow";
             return reject(errors, at, format!("{} {why}; add a sink for it", quoted(readable.name())));
         }
 
@@ -392,7 +392,7 @@ impl<'p> SlotResolver<'p> {
                 && !self.sink.is_cache()
                 && !self.sink.views[view].is_joined;
             if is_previous && !has_previous {
-                let why = "has a previous value only at an event of its own entity and source, and not with `every` or `redis`; use its current value in `where`";
+                let why = "has a previous value only for an event of its own entity and source, and not with `every` or `redis`; use its current value in `where`";
                 return refuse(why, errors);
             }
             return Some(self.feature_slot(view, result, is_previous));

@@ -132,7 +132,7 @@ fn invalid_windows_are_reported() {
         ),
         (
             "a: { count: true, window: series 1000d count 366 }",
-            "15:33 feature `a`, `window`: 366 windows of 1000d are longer than 36500d, the limit",
+            "15:33 feature `a`, `window`: 366 windows of 1000d are longer than the limit of 36500d",
         ),
         (
             "a: { count: true, window: calendar decade }",
@@ -148,7 +148,7 @@ fn invalid_windows_are_reported() {
         ),
         (
             "a: { count: true, window: calendar day Mars }",
-            "15:33 feature `a`, `window`: `Mars` is not a time zone; write a name of the IANA database, for example Europe/Berlin",
+            "15:33 feature `a`, `window`: `Mars` is not a time zone; write a name from the IANA database, for example Europe/Berlin",
         ),
         (
             "a: { count: true, window: calendar day UTC first }",

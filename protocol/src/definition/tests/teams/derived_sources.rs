@@ -46,7 +46,7 @@ fn its_owner_may_remove_it_and_keeps_its_name() {
             .check_former_names(&[&first, &removed], &target)
     };
     add("growth").unwrap();
-    assert_refused(add("ads"), "take the name `d`");
+    assert_refused(add("ads"), "use the name `d`");
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl SlotResolver<'_> {
                 let slot = known.unwrap_or_else(|| self.push(&declared.name, of));
                 if slot >= keys_end && self.sink.slots[slot].of != of {
                     let name = quoted(&declared.name);
-                    let why = "has different types in the views of the service, but one column in its log";
+                    let why = "has different types in the service's views, but is a single column in its log";
                     return reject(errors, service.at, format!("the request value {name} {why}; give it one type"));
                 }
                 self.sink.views[view].request.push(Some(slot));

@@ -85,8 +85,8 @@ const INTERRUPTED: u8 = 130;
 struct CliArguments {
     /// Format of log lines on stderr.
     ///
-    /// FEATUREGRID_LOG selects the lines, for example `featuregrid=debug`.
-    #[arg(long, global = true, value_enum, default_value = "auto", help_heading = "Options of all commands")]
+    /// FEATUREGRID_LOG sets the log filter, for example `featuregrid=debug`.
+    #[arg(long, global = true, value_enum, default_value = "auto", help_heading = "Options for all commands")]
     log_format: LogFormat,
     #[command(subcommand)]
     command: CliCommand,
@@ -94,38 +94,38 @@ struct CliArguments {
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Write first definitions for a file of events or a topic.
+    /// Generate starter definitions from an event file or a topic.
     ///
-    /// Finds the format, the key, the time and the type of each field in a sample, and adds a feature view with a count
-    /// and some means. For changes of database rows, the source has `row_key`. If their rows have no clear
-    /// entity or time, it writes a table. The same sample gives the same file. A first case for `featuregrid test` is
-    /// written beside it.
+    /// Infers the format, the key, the event time and each field's type from a sample, and adds a feature view with a
+    /// count and some means. For change data capture, the source gets a `row_key`. If the rows have no clear entity or
+    /// time, a table is defined instead. The same sample always gives the same file. A starter case for `featuregrid
+    /// test` is written next to it.
     Init(init::InitArguments),
     /// Check a definitions file.
     ///
-    /// Prints all errors, or the views with their features and the largest size that the state of one entity can reach.
-    /// That size follows from the windows alone: at most so many tiles of each level, raw events, the key, and the
-    /// position in each partition. A view whose entities could exceed the limit is refused.
+    /// Prints all errors, or the views with their features and the maximum state size of one entity. That size depends
+    /// only on the windows: the maximum number of tiles per level, raw events, the key, and the position in each
+    /// partition. A view whose entities could exceed the limit is refused.
     Validate(definitions::ValidateArguments),
-    /// Show what a change of definitions does and how much memory it takes.
+    /// Show what a definition change does and how much memory it needs.
     ///
-    /// With one file, it is compared with a running cluster: each change takes effect at once or after a backfill, and
+    /// A single file is compared with a running cluster: each change takes effect immediately or after a backfill, and
     /// the file is refused if `apply` would refuse it. With two files, no past events are considered.
     Plan(definitions::plan::PlanArguments),
-    /// Evaluate definitions on files of events, without a node.
+    /// Evaluate definitions on event files, without a node.
     ///
     /// Prints one JSON object for each row of the spine, in the same order: its keys and `as_of`, then three objects
     /// with an entry for each feature: `features` (value or null), `status`, and `flags` (a list of rounded,
     /// inexact_input, partial_coverage; usually empty).
     Eval(eval::EvalArguments),
-    /// Run the test cases of definitions, without a node.
+    /// Run test cases against definitions, without a node.
     ///
-    /// A case in a file `*.test.yaml` has events, and reads with their expected values. Each value that differs is
-    /// printed with its line and the events behind it. Exit code 0 only if there are cases and all of them pass.
+    /// Each case in a `*.test.yaml` file lists events, and reads with their expected values. Each mismatch is printed
+    /// with its line and the events that produced it. Exit code 0 only if there are cases and all of them pass.
     Test(test::TestArguments),
     /// Print the JSON schema of definitions files, for editors.
     Schema,
-    /// Print the reference of operators and windows, or test them all on a node.
+    /// Print the operator and window reference, or test them all on a node.
     Ops(ops::OpsArguments),
     /// Translate the stream feature views of a Feast repository into definitions; needs the Python package.
     Feast(feast::FeastArguments),
@@ -134,12 +134,12 @@ enum CliCommand {
     /// The node reads the topics of its definitions and answers reads until it gets SIGTERM or Ctrl-C. Without
     /// --brokers, a file in --data replaces the topics; `featuregrid push` appends to it.
     Serve(serve::ServeArguments),
-    /// Check what a node needs before it is started.
+    /// Check a node's prerequisites before starting it.
     ///
     /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the access file, the object
-    /// store, the clock and the addresses of other nodes. Exit code 0 if nothing is bad.
+    /// store, the clock and the addresses of other nodes. Exit code 0 if no check reports BAD.
     Doctor(doctor::DoctorArguments),
-    /// Show settings, their defaults and their origin.
+    /// Show settings, their defaults and where each value comes from.
     #[command(subcommand)]
     Config(config::ConfigCommand),
     /// Run a node with simulated events and show its features.
@@ -149,40 +149,41 @@ enum CliCommand {
     /// Append simulated payments, sensor readings or clicks to a topic.
     ///
     /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times
-    /// are spread over the last two days. With one of them, records are appended at that rate with the current time.
+    /// are spread over the last two days. With either flag, records are appended at that rate with the current time.
     Produce(produce::ProduceArguments),
-    /// Append one event and show the features before and after it, or append files of events.
+    /// Append one event and show the features before and after it, or append event files.
     ///
-    /// A row of a table, or of a source with `row_key`, is only appended. `tables sync` waits until it is served.
+    /// A row of a table, or of a source with `row_key`, is appended without showing features. `tables sync` waits until
+    /// it is served.
     Push(push::PushArguments),
     /// Read the features of one entity.
     Get(get::GetArguments),
-    /// Show why a feature of an entity has its value.
+    /// Explain how an entity's feature value was computed.
     ///
     /// Prints the window and its tiles, or the inputs, from the state. With --events, it also reads the past records,
-    /// lists those of the entity, and checks that they yield the value. Exit code 1 if they yield another one.
+    /// lists the entity's events, and checks that they yield the same value. Exit code 1 if they do not.
     Explain(explain::ExplainArguments),
-    /// Show the newest records of a source, beside their decoded fields.
+    /// Show the newest records of a source, with their decoded fields.
     ///
-    /// The newest is first. They are read again, under the definitions in force, and nothing is changed.
+    /// Records are listed newest first. They are decoded again with the active definitions, and nothing is changed.
     Events(events::EventsArguments),
     /// Show the distributions of served values, and their drift.
     ///
-    /// Without a command: for each feature, what all nodes have served in this hour and the previous one.
+    /// Without a subcommand: for each feature, what all nodes have served in this hour and the previous one.
     Health(health::HealthArguments),
     /// Show when features and services were last read, and by whom.
     Usage(usage::UsageArguments),
     /// Open the web console of a remote cluster.
     ///
-    /// It uses your certificate and your token, and runs until Ctrl-C.
+    /// The console uses your certificate and token, and runs until Ctrl-C.
     Console(console::ConsoleArguments),
     /// Add point-in-time features to the rows of a spine, for training.
     ///
     /// `-o` names the file that is written. For a result in JSON on stdout use `--report json`.
     TrainingSet(training_set::TrainingSetArguments),
-    /// Show how far a node has read, its state and its accounting.
+    /// Show a node's ingest progress, state and record accounting.
     ///
-    /// Exit code 0 only if the accounting holds, no partition is halted and no source is stopped.
+    /// Exit code 0 only if the accounting balances, no partition is halted and no source is stopped.
     Status(status::StatusArguments),
     /// List the nodes of a cluster.
     Members(members::MembersArguments),
@@ -190,54 +191,55 @@ enum CliCommand {
     Ranges(members::RangesArguments),
     /// Move a key range to another node.
     ///
-    /// Reads and ingest continue.
+    /// Reads and ingest continue during the move.
     Move(members::MoveArguments),
-    /// Move everything off a node that is to be removed.
+    /// Move everything off a node before removing it.
     ///
-    /// The node also gives up its place in the cluster. SIGTERM hands over the ranges too, but keeps the place free for
-    /// a restart.
+    /// The node also gives up its place in the cluster. SIGTERM hands over the ranges too, but reserves the node's
+    /// place for a restart.
     Drain(members::DrainArguments),
     /// Apply new definitions to a running cluster.
     ///
-    /// New and changed features are first computed from past events, while the earlier definitions answer. Then all
-    /// nodes switch at the printed offsets. To go back, apply the previous file. The exit code is 3 if --wait ends
-    /// before the switch; the backfill then continues.
+    /// New and changed features are first computed from past events, while the previous definitions are still served.
+    /// Then all nodes switch at the printed offsets. To roll back, apply the previous file. The exit code is 3 if
+    /// --wait expires before the switch; the backfill then continues.
     Apply(apply::ApplyArguments),
     /// Add past events from files to a source of a running cluster.
     ///
-    /// The files count before --until and the topic from then on, so the two may overlap. The command returns when
-    /// reads include the events. A second import replaces the first.
+    /// Events come from the files before --until and from the topic from then on, so the two may overlap. The command
+    /// returns when reads include the events. A second import replaces the first.
     Import(import::ImportArguments),
     /// Print the definitions of a running cluster.
     Definitions(apply::DefinitionsArguments),
     /// Raise the format level of a cluster, after all nodes run this release.
     ///
-    /// Until then, nodes write only what the previous release reads, and each can go back. Afterwards the previous
-    /// release cannot start. Refused while a node is too old. Ingest pauses as for `apply`; reads continue.
+    /// Until then, nodes write only what the previous release reads, and each node can be rolled back. Afterwards the
+    /// previous release cannot start. The command fails while any node is too old. Ingest pauses as for `apply`; reads
+    /// continue.
     Upgrade(upgrade::UpgradeArguments),
     /// Show the state of the sinks; show, verify or resend their records.
     ///
-    /// Without a command: state, lag, counts and last error of each sink, over all nodes. Counts begin with the process
-    /// of each node. Exit code 1 if a sink is stopped.
+    /// Without a subcommand: state, lag, counts and last error of each sink, across all nodes. A node's counts reset
+    /// when it restarts. Exit code 1 if a sink is stopped.
     Sinks(sinks::SinksArguments),
     /// List the sources; stop, resume or purge one.
     ///
-    /// Without a command: state, topic, Kafka offsets and gaps of each source of events, and the removed sources and
-    /// tables whose past is still stored.
+    /// Without a subcommand: state, topic, Kafka offsets and gaps of each event source, and the removed sources and
+    /// tables whose history is still stored.
     Sources(sources::SourcesArguments),
-    /// Show the state of the tables, or wait until one has what its source has.
+    /// Show the state of the tables, or wait until one has caught up with its source.
     ///
-    /// Without a command: source, state and lag of each table, and why its loader waits or refuses. Sources with
-    /// `row_key` and derived sources have loaders too, and are listed.
+    /// Without a subcommand: source, state and lag of each table, and why its loader is waiting or refuses to load.
+    /// Sources with `row_key` and derived sources have loaders too, and are listed.
     Tables(tables::TablesArguments),
-    /// Remove a person's data: the entities of some keys, and their stored records.
+    /// Remove a person's data: the entities of the given keys, and their stored records.
     ///
-    /// Exit code 0 when no read returns the keys. Their records then leave the store and the nodes in the background.
-    /// Later events start new entities. The keys also leave the Redis of sinks, but topics and source files are not
-    /// changed. Each command makes the cluster write full snapshots and read its whole history, so collect the keys of
-    /// a day.
+    /// Exit code 0 when no read returns the keys. Their records are then removed from the store and the nodes in the
+    /// background. Later events start new entities. The keys are also removed from Redis sinks, but topics and source
+    /// files are not changed. Each command makes the cluster write full snapshots and read its whole history, so erase
+    /// each day's keys in one batch.
     Erase(erase::EraseArguments),
-    /// Make API tokens, check an access file, or show your roles.
+    /// Create API tokens, check an access file, or show your roles.
     #[command(subcommand)]
     Access(access::AccessCommand),
     /// List, show and replay dead-letter records.
@@ -249,7 +251,7 @@ enum CliCommand {
     /// Copy the object store.
     #[command(subcommand)]
     Store(store_copy::StoreCommand),
-    /// Compare the state of nodes by a digest.
+    /// Compute a digest for comparing the state of nodes.
     #[command(subcommand)]
     State(state::StateCommand),
     /// Inspect the state of one entity.
@@ -257,13 +259,13 @@ enum CliCommand {
     Actor(actor::ActorCommand),
     /// Run a load test: append records and read features at fixed rates.
     ///
-    /// Each request is sent at its scheduled time, and its latency counts from then. Exit code 0 only if no read failed
-    /// and no value differed.
+    /// Each request is sent at its scheduled time, and its latency is measured from that time. Exit code 0 only if no
+    /// read failed and no value differed.
     Load(load::LoadArguments),
-    /// Run definitions on a local cluster through faults, and check every value.
+    /// Run definitions on a local cluster, inject faults, and check every value.
     ///
-    /// Needs nothing but this program. Exit code 0 if all checks held, 1 if one failed or the cluster did not recover,
-    /// 2 for bad input, and 3 if the run is inconclusive.
+    /// Needs nothing but this program. Exit code 0 if all checks passed, 1 if one failed or the cluster did not
+    /// recover, 2 for bad input, and 3 if the run is inconclusive.
     Chaos(chaos::ChaosArguments),
     /// Run a node of `featuregrid chaos`.
     #[command(hide = true)]
@@ -273,7 +275,7 @@ enum CliCommand {
     Selftest(selftest::SelftestCommand),
     /// Run benchmarks.
     ///
-    /// Each measures a limit or another system in the same run, for comparison.
+    /// Each benchmark also measures a baseline (`limit`) or another system in the same run, for comparison.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
     /// Run the deterministic cluster simulator.
@@ -284,10 +286,10 @@ enum CliCommand {
     /// bash: `source <(featuregrid completions bash)`. For zsh and fish, write it to the folder from which the shell
     /// loads completions.
     Completions(completions::CompletionsArguments),
-    /// Print the reference of all commands.
+    /// Print the command reference.
     #[command(hide = true)]
     Commands(commands::CommandsArguments),
-    /// Print a table of the manual.
+    /// Print a table for the manual.
     #[command(hide = true)]
     Reference { table: reference::ReferenceTable },
 }

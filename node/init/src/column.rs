@@ -328,7 +328,7 @@ impl TypedColumn {
                     facts.push(format!("{low} to {high}"));
                 }
             }
-            ColumnType::Time(notation) if notation.lacks_zone => facts.push("a timestamp if it gets a zone".to_owned()),
+            ColumnType::Time(notation) if notation.lacks_zone => facts.push("a timestamp if you add a zone".to_owned()),
             ColumnType::Time(notation) => {
                 let times = values.filter_map(|value| notation.read(value));
                 if let Some(first) = times.clone().min()

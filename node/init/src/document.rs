@@ -232,7 +232,7 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
         let nulls: Vec<String> = source.nulls.iter().map(|null| scalar(null)).collect();
         lines.add_commented(
             format!("    nulls: [{}]", nulls.join(", ")),
-            "a field in which they are text needs `nulls: []`",
+            "to keep these as text in a field, add `nulls: []`",
         );
     }
 
@@ -255,15 +255,15 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
             continue;
         }
         if let Some(amount) = column.number_with_symbol() {
-            warnings.push(format!("`{}` is text, because {amount:.40?} has a symbol beside its number; to compute with it, export the column as plain numbers", column.sampled.label()));
+            warnings.push(format!("`{}` is text, because {amount:.40?} has a symbol next to the number; to compute with it, export the column as plain numbers", column.sampled.label()));
         } else if let Some(stray) = column.stray_text() {
-            warnings.push(format!("`{}` is text, because {stray:.40?} is no number; correct the value or add it to `nulls`, and change the type", column.sampled.label()));
+            warnings.push(format!("`{}` is text, because {stray:.40?} is not a number; correct the value or add it to `nulls`, and change the type", column.sampled.label()));
         }
         if column.of == ColumnType::Text
             && let Some(null) = column.sampled.null_spellings().find(|null| source.nulls.contains(null))
         {
             warnings.push(format!(
-                "the text {null} of `{}` is null, as in other columns; if it is a value, add `nulls: []` to the field",
+                "the text {null} of `{}` is read as null, as in other columns; if it is a value, add `nulls: []` to the field",
                 column.sampled.label()
             ));
         }

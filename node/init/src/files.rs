@@ -72,7 +72,7 @@ impl FileSampler<'_> {
             && let Some(zone) = self.options.notation.zone.as_ref().filter(|zone| *zone != "UTC")
         {
             bail!(
-                "{}, column `{}`: timestamps of Parquet are read as UTC, not as {zone}; save them with their zone",
+                "{}, column `{}`: Parquet timestamps are read as UTC, not as {zone}; save them with their zone",
                 file.path.display(),
                 field.name()
             );
@@ -130,7 +130,7 @@ impl FileSampler<'_> {
 
         if let Some((_, repeated)) = table.names.iter().enumerate().find(|(at, name)| table.names[..*at].contains(name))
         {
-            bail!("{}: the header has two columns `{}`; rename one", file.path.display(), repeated);
+            bail!("{}: the header has two columns named `{}`; rename one", file.path.display(), repeated);
         }
         let columns: Vec<ArrayRef> =
             columns.into_iter().map(|column| std::sync::Arc::new(column) as ArrayRef).collect();

@@ -237,7 +237,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
     );
     ensure!(
         !texts[0].starts_with(['[', '{']),
-        "its records are no JSON objects; a source for lists needs `explode`, so write it by hand"
+        "its records are not JSON objects; a source for lists needs `explode`, so write it by hand"
     );
 
     // Scores a delimiter by how many payloads have the median number of cells, and then by that number.
@@ -260,7 +260,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
     let columns: Vec<String> = match options.columns.len() {
         0 => (1..=width).map(|number| format!("column_{number}")).collect(),
         named if named == width => options.columns.iter().map(|name| scalar(name)).collect(),
-        named => bail!("`--columns` has {named} names, but the records have {width} cells; name each"),
+        named => bail!("`--columns` has {named} names, but the records have {width} cells; name every column"),
     };
     Ok(format!(
         "{{ csv: {{ columns: [{}], delimiter: {} }} }}",

@@ -308,7 +308,7 @@ fn choose_keys(columns: &[(String, TypedColumn)], options: &InferenceOptions) ->
         let at = named(columns, "--key", wanted)?;
         ensure!(
             columns[at].1.of != ColumnType::Unsupported,
-            "`--key`: `{wanted}` has lists or bytes; name a column of texts or numbers"
+            "`--key`: `{wanted}` has lists or bytes; name a text or numeric column"
         );
         Ok(at)
     };
@@ -360,7 +360,7 @@ fn read_time(
     let of = sampled.infer(zone, is_event_time);
     let ColumnType::Time(notation) = of.clone() else {
         bail!(
-            "`--time`: `{label}` has values such as {:.60?}, which are no times from 1980 to 2069; write them as 2026-01-01T12:00:00Z, or write the definitions by hand, with a `pattern`",
+            "`--time`: `{label}` has values such as {:.60?}, which are not times from 1980 to 2069; write them as 2026-01-01T12:00:00Z, or write the definitions by hand, with a `pattern`",
             example()
         );
     };

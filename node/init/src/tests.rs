@@ -124,7 +124,7 @@ fn only_measures_get_a_mean() {
 #[test]
 fn values_that_keep_a_column_from_being_numbers_are_named() {
     for (values, wanted) in [
-        (["1", "2", "\"many\""], "\"many\" is no number"),
+        (["1", "2", "\"many\""], "\"many\" is not a number"),
         (["\"$1.50\"", "\"$2\"", "3"], "\"$1.50\" has a symbol"),
         (["1", "2", "0.123456789"], "more than 6 digits after the point"),
     ] {

@@ -19,9 +19,9 @@ use super::variables::VariableArguments;
 /// `featuregrid access`
 #[derive(Debug, Subcommand)]
 pub(super) enum AccessCommand {
-    /// Make an API token.
+    /// Create an API token.
     ///
-    /// Prints the token to stdout, and its line for the access file to stderr. The token is stored nowhere.
+    /// Prints the token to stdout, and its line for the access file to stderr. The token is not stored anywhere.
     Token {
         /// Name of the token in the access file and in the audit log.
         name: String,
@@ -36,9 +36,9 @@ pub(super) enum AccessCommand {
         #[command(flatten)]
         variables: VariableArguments,
     },
-    /// Print who you are for a node, and your roles.
+    /// Print your identity and roles, as seen by a node.
     ///
-    /// Like all commands, it sends access.token or FEATUREGRID_TOKEN, and the certificate of `tls`.
+    /// Like all commands, it sends access.token or FEATUREGRID_TOKEN, and the certificate set in `tls`.
     Whoami {
         /// Address of a node.
         #[arg(long, default_value = super::ADDRESS)]

@@ -27,7 +27,7 @@ const NO_DEADLINE: Duration = Duration::from_secs(86_400);
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArguments {
-    /// Definitions: YAML files, or folders of them; `featuregrid plan` shows beforehand what they change.
+    /// Definitions: YAML files, or folders of them; `featuregrid plan` previews the changes.
     #[arg(required_unless_present = "cancel")]
     definitions: Vec<PathBuf>,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub(super) struct ApplyArguments {
     waiting: WaitArguments,
     #[command(flatten)]
     confirm: ConfirmArguments,
-    /// End the running backfill or import; the definitions stay as they are.
+    /// Cancel the running backfill or import; the definitions stay as they are.
     #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "refill", "allow_gap", "remove_source", "replace", "detach", "only"])]
     cancel: bool,
     /// Exit with 4 if the cluster refuses the change [env: FEATUREGRID_DETAILED_EXIT_CODE=true].
@@ -162,7 +162,7 @@ async fn begin(
         let may_retry = || request.only && wait.is_none_or(|limit| began.elapsed() < limit);
         match client.apply(call).await {
             Err(status) if status.code() == Code::Aborted && may_retry() => {
-                remark!("waiting for a change of another owner; `featuregrid status` shows its progress");
+                remark!("waiting for another owner's change; `featuregrid status` shows its progress");
             }
             reply => return Ok(reply?.into_inner()),
         }

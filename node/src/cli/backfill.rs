@@ -41,22 +41,22 @@ const BAR_WIDTH: u64 = 24;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ChangeArguments {
-    /// Read no past events: new features begin empty.
+    /// Skip the backfill: new features start empty.
     #[arg(long, conflicts_with_all = ["rebuild", "refill", "allow_gap", "replace"])]
     pub(super) from_now: bool,
-    /// Views to compute again from past events, with commas.
+    /// Views to recompute from past events, comma-separated.
     #[arg(long, value_name = "VIEW", value_delimiter = ',')]
     pub(super) rebuild: Vec<String>,
-    /// Derived sources whose lookups to compute again for all past events, with commas.
+    /// Derived sources whose lookups to recompute for all past events, comma-separated.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     refill: Vec<String>,
-    /// Continue although whole features become partial, or files of the event history are lost.
+    /// Continue even if complete features become partial, or event history files are lost.
     #[arg(long)]
     allow_gap: bool,
-    /// Sources of events to remove, with commas. The definitions must omit them and their views.
+    /// Event sources to remove, comma-separated. The definitions must omit them and their views.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) remove_source: Vec<String>,
-    /// Sources of events to read again from their topics, with commas. Any of their keys may change.
+    /// Event sources to reread from their topics, comma-separated. Any key of their definition may change.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) replace: Vec<String>,
 }
@@ -101,7 +101,7 @@ impl ChangeArguments {
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct WaitArguments {
-    /// How long to wait until the change answers [default: as long as its backfill runs].
+    /// How long to wait until the change is served [default: as long as its backfill runs].
     #[arg(long, value_parser = super::duration)]
     pub(super) wait: Option<Duration>,
     /// Exit as soon as the backfill has begun [env: FEATUREGRID_DETACH=true].
@@ -338,7 +338,7 @@ pub(super) fn show_changes(planned: &ApplyResponse) {
     if !planned.changes.is_empty() {
         table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>());
     } else if planned.backfills {
-        say!("no feature is computed again");
+        say!("no feature is recomputed");
     } else {
         say!("no changes");
     }

@@ -23,7 +23,7 @@ use super::{INTERRUPTED, ReportFormat, shutdown_signal, warn_if_unoptimized};
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
 pub(super) enum BenchCommand {
-    /// Measure the memory of an entity.
+    /// Measure the memory used per entity.
     ///
     /// Uses the features of the payments workload, or with --zipf two sets of features over six windows.
     Memory(memory::MemoryBenchArguments),
@@ -35,20 +35,20 @@ pub(super) enum BenchCommand {
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: ReportFormat,
     },
-    /// Measure the time of a row and of a read for each operator and window type.
+    /// Measure the time per row and per read for each operator and window type.
     ///
     /// A quiet key has one event a day, a busy key 960. Each cost is compared with that of a sum. The exit code is 1 if
     /// a value differs from the reference implementation.
     Operators(operators::OperatorsBenchArguments),
-    /// Measure a node whose entities do not fit its memory.
+    /// Measure a node whose entities do not fit in memory.
     ///
-    /// Measures the CPU time per event, the latency of reads and the resident memory, with keys of a Zipf law,
+    /// Measures the CPU time per event, the latency of reads and the resident memory, with Zipf-distributed keys,
     /// snapshots and a restart. Needs about 400 bytes for each entity in the temporary folder. The exit code is 1 if a
     /// value is wrong, or if the process exceeds its memory limit.
     Scale(scale::ScaleBenchArguments),
     /// Measure the CPU time that a sink needs for a JSON record of thirty features.
     ///
-    /// Without the client of the destination. The limit is the time of the event itself.
+    /// Excludes the destination's client. The baseline (`limit`) is the time to process the event itself.
     Sinks {
         /// Number of events.
         #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u64).range(1000..=100_000_000))]
@@ -59,7 +59,7 @@ pub(super) enum BenchCommand {
     },
     /// Measure the time to apply one event to an entity.
     ///
-    /// The limit is what access to memory takes alone.
+    /// The baseline (`limit`) is the time of the memory accesses alone.
     Fold {
         /// Number of entities; one case for each number.
         #[arg(long, value_delimiter = ',', default_value = "10000,1000000", value_parser = clap::value_parser!(u64).range(1..))]
@@ -73,7 +73,7 @@ pub(super) enum BenchCommand {
     },
     /// Measure the time to extract the fields of a JSON record.
     ///
-    /// The limit is `serde_json` with a struct of just these fields.
+    /// The baseline (`limit`) is `serde_json` with a struct of just these fields.
     Decode {
         /// Output format.
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
@@ -81,13 +81,13 @@ pub(super) enum BenchCommand {
     },
     /// Measure the CPU time per event from a Kafka topic to features.
     ///
-    /// The limit is a loop that only reads the topic.
+    /// The baseline (`limit`) is a loop that only reads the topic.
     Ingest(IngestBenchArguments),
     /// Measure how fast a training set is built on one core.
     ///
-    /// Reads and writes Parquet. The limit is decoding the events alone.
+    /// Reads and writes Parquet. The baseline (`limit`) is decoding the events alone.
     Training {
-        /// Number of events, of 100,000 users over two days.
+        /// Number of events, spread across 100,000 users over two days.
         #[arg(long, default_value_t = 4_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         events: u64,
         /// Number of spine rows, with thirty features each.
@@ -99,7 +99,7 @@ pub(super) enum BenchCommand {
     },
     /// Measure the CPU time and size of an event in the event history.
     ///
-    /// The limit is decoding the event for serving.
+    /// The baseline (`limit`) is decoding the event for serving.
     History {
         /// Number of events.
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
@@ -110,17 +110,17 @@ pub(super) enum BenchCommand {
     },
     /// Measure the latency of gRPC reads.
     ///
-    /// Reads alone and while the node ingests at half of its maximum rate, compared with MGET of Redis.
+    /// Reads run on an idle node and during ingest at half the maximum rate, and are compared with Redis MGET.
     Read(read::ReadBenchArguments),
-    /// Measure the cost of snapshots and the time of a recovery.
+    /// Measure the cost of snapshots and the recovery time.
     ///
-    /// Measures ingest and reads with and without snapshots, requests and bytes of the object store, and how soon a
-    /// node with an empty --data folder serves again.
+    /// Measures ingest and reads with and without snapshots, object store requests and bytes, and how soon a node with
+    /// an empty --data folder serves again.
     Durable(durable::DurableBenchArguments),
     /// Measure clusters of one, two and three nodes.
     ///
     /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected
-    /// and replaced. Clusters with the settings of production then report their CPU time by thread, idle and per event.
+    /// and replaced. Clusters with production settings then report their CPU time by thread, idle and per event.
     #[command(name = "grid")]
     Cluster(cluster::ClusterBenchArguments),
 }
@@ -133,7 +133,7 @@ pub(super) struct IngestBenchArguments {
     /// Number of events written to a new topic.
     #[arg(long, default_value_t = 5_000_000)]
     events: u64,
-    /// Use this topic of an earlier run instead of a new one.
+    /// Use this topic from an earlier run instead of a new one.
     #[arg(long)]
     topic: Option<String>,
     /// Format of the records.

@@ -122,7 +122,7 @@ impl BucketFiles {
         let Some(BucketAddress { bucket, key, options }) = BucketAddress::of(file, flag)? else { return Ok(None) };
         anyhow::ensure!(
             key.split('/').all(|part| !matches!(part, "" | "." | "..")),
-            "{flag} {}: it names no file; write {}://BUCKET/FOLDER/NAME.parquet",
+            "{flag} {}: this is not a file path; write {}://BUCKET/FOLDER/NAME.parquet",
             file.display(),
             bucket.service.scheme()
         );

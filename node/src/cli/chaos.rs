@@ -55,14 +55,14 @@ const NODE_SETTINGS: [&str; 10] = [
 /// `featuregrid chaos`
 #[derive(Debug, clap::Args)]
 pub(super) struct ChaosArguments {
-    /// Definitions: a YAML file, or a folder of them [default: that of the fraud demo].
+    /// Definitions: a YAML file, or a folder of them [default: the fraud demo's definitions].
     definitions: Option<PathBuf>,
     #[command(flatten)]
     variables: VariableArguments,
-    /// JSON lines or files of the event history, for each source and table.
+    /// JSON lines or event history files, for each source and table.
     #[arg(long, value_name = "SOURCE=FILE", num_args = 1..)]
     events: Vec<String>,
-    /// Repeat the faults of this plan.json, with its size, and by default with its definitions and events.
+    /// Repeat the faults in this plan.json, with its cluster size, and by default with its definitions and events.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "copies", "ranges", "partitions", "faults", "rounds", "seed"])]
     plan: Option<PathBuf>,
     /// Number of nodes.
@@ -77,13 +77,13 @@ pub(super) struct ChaosArguments {
     /// Number of partitions of each source.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     partitions: u32,
-    /// Faults of a round, with commas [default: all].
+    /// Faults in each round, comma-separated [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<ChaosFault>,
-    /// How often each fault occurs.
+    /// Number of times each fault occurs.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Seed of the order of the faults, their nodes, and the reads.
+    /// Random seed for the fault order, the affected nodes and the reads.
     #[arg(long, default_value_t = 7)]
     seed: u64,
     /// Reads per second.
@@ -95,19 +95,19 @@ pub(super) struct ChaosArguments {
     /// How long to wait for the effect of a fault, and for the recovery after it.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2m")]
     recover: Duration,
-    /// Fail if more reads fail in the whole run.
+    /// Fail if more than this many reads fail in the whole run.
     #[arg(long, value_name = "N")]
     max_failed_reads: Option<u64>,
-    /// Fail if a recovery takes longer.
+    /// Fail if a recovery takes longer than this.
     #[arg(long, value_name = "TIME", value_parser = millis)]
     max_recovery: Option<Duration>,
-    /// Configuration file of the nodes [env: FEATUREGRID_CONFIG]. Its addresses of servers are ignored.
+    /// Configuration file of the nodes [env: FEATUREGRID_CONFIG]. Server addresses in it are ignored.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Kafka bootstrap servers, in which the run creates topics [default: built-in brokers].
     #[arg(long)]
     brokers: Option<String>,
-    /// Object store, below which the run creates a prefix [default: a temporary folder].
+    /// Object store in which the run creates a prefix [default: a temporary folder].
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Delay each read from the object store by this time, and each write by twice as much. Try 30ms for S3.
@@ -169,7 +169,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
         OutputFormat::Json => say!("{}", serde_json::to_string(&result)?),
         OutputFormat::Table => print_result(&result),
     }
-    remark!("the report is {}", report.display());
+    remark!("the report is in {}", report.display());
     Ok(match result.verdict {
         RunVerdict::Passed => ExitCode::SUCCESS,
         RunVerdict::Failed => ExitCode::FAILURE,

@@ -8,10 +8,10 @@ use featuregrid_base::say;
 
 /// `featuregrid completions`
 ///
-/// bash: source <(featuregrid completions bash); zsh and fish alike, or into the folder your shell reads.
+/// bash: source <(featuregrid completions bash); do the same for zsh and fish, or save it in the completions folder.
 #[derive(Debug, clap::Args)]
 pub(super) struct CompletionsArguments {
-    /// The shell to complete for.
+    /// Shell to generate completions for.
     #[arg(value_enum)]
     shell: clap_complete::Shell,
 }

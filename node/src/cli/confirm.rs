@@ -7,7 +7,7 @@ use anyhow::ensure;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ConfirmArguments {
-    /// Do not ask on a terminal before something is lost.
+    /// Do not ask for confirmation before a destructive action.
     #[arg(long, short = 'y')]
     yes: bool,
 }

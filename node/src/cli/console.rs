@@ -15,10 +15,10 @@ pub(super) struct ConsoleArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Address of the console. Every client of it acts with your credential.
+    /// Address for the console to listen on. Anyone who connects acts with your credentials.
     #[arg(long, default_value = "127.0.0.1:7480")]
     listen: String,
-    /// Roles whose calls the console makes [default: all on loopback, otherwise read].
+    /// Roles that the console may use [default: all on loopback, otherwise read].
     #[arg(long, value_delimiter = ',', value_parser = ["read", "define", "operate"])]
     roles: Option<Vec<String>>,
     /// Host names under which the console may be opened, besides localhost.

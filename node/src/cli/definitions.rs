@@ -33,10 +33,10 @@ pub(super) struct ValidateArguments {
     definitions: Vec<PathBuf>,
     #[command(flatten)]
     owner: OwnerArguments,
-    /// Check a deployment, with the cluster at this address [env: FEATUREGRID_PREFLIGHT].
+    /// Check a deployment against the cluster at this address [env: FEATUREGRID_PREFLIGHT].
     ///
     /// Also checks the settings in FEATUREGRID_CONFIG and the environment, and fails if the cluster would refuse the
-    /// file. A cluster that does not answer is no error.
+    /// file. An unreachable cluster is not an error.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "output")]
     preflight: Option<String>,
     /// Output format.

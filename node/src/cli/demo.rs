@@ -16,11 +16,11 @@ use super::{INTERRUPTED, duration, enable_mutation, exit_code, millis, shutdown_
 /// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum DemoWorkload {
-    /// Payments of users.
+    /// User payments.
     Fraud,
-    /// Readings of sensors.
+    /// Sensor readings.
     Iot,
-    /// Clicks of users in a shop.
+    /// Clicks in an online shop.
     Reco,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct DemoArguments {
     /// Number of records at the start [default: 20000, or 100000 with --verify].
     #[arg(long)]
     events: Option<u64>,
-    /// Seed of the records.
+    /// Random seed for the records.
     #[arg(long, default_value_t = 7)]
     seed: u64,
     /// Compare the features of all entities with the reference implementation, then exit.
@@ -51,8 +51,9 @@ pub(super) struct DemoArguments {
     verify: bool,
     /// Kill the node at least this many times during --verify.
     ///
-    /// As by kill -9, in turn: during an upload, between a part and its manifest, before the manifest is confirmed,
-    /// during recovery, and at random. Clients read all the time. Needs Kafka and a build with `--features plants`.
+    /// The node is killed as with kill -9, at each of these points in turn: during an upload, between a part and its
+    /// manifest, before the manifest is confirmed, during recovery, and at random. Clients keep reading throughout.
+    /// Needs Kafka and a build with `--features plants`.
     #[arg(long, value_name = "N", requires_all = ["verify", "brokers", "data"], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: Option<u32>,
     /// Run a cluster of this many processes, with events and reads until --for ends.

@@ -34,8 +34,8 @@ pub(super) enum DlqCommand {
     Show(DlqArguments),
     /// Append dead-letter records to their topics again.
     ///
-    /// Replayed records are not checked for lateness. Each record is replayed once. Those of tables and of sources with
-    /// `row_key` are left out, because newer versions of their rows may exist.
+    /// Replayed records are not checked for lateness. Each record is replayed once. Records of tables and of sources
+    /// with `row_key` are skipped, because newer versions of their rows may exist.
     Replay {
         #[command(flatten)]
         arguments: DlqArguments,
@@ -50,7 +50,7 @@ pub(super) struct DlqArguments {
     /// Only records of this source.
     #[arg(long)]
     source: Option<String>,
-    /// The records that this sink could not deliver, instead of those of the sources.
+    /// Select the records that this sink could not deliver, instead of the sources' dead letters.
     ///
     /// Their reasons are skipped, model, refused, too_large and redefined. A replay sends them to the sink again.
     #[arg(long, conflicts_with = "source")]

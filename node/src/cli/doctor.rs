@@ -30,7 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// `featuregrid doctor`
 #[derive(Debug, clap::Args)]
 pub(super) struct DoctorArguments {
-    /// As of `featuregrid serve`.
+    /// The same flags as `featuregrid serve`.
     #[command(flatten)]
     serve: serve::ServeArguments,
     /// Output format.
@@ -112,7 +112,7 @@ fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
     match files.plan() {
         // With --only, the files are one team's part of the definitions and may name objects of other teams.
         Err(errors) if input.is_only => {
-            (finding(WHAT, Verdict::Doubtful, format!("not valid without those of the cluster: {errors}")), None)
+            (finding(WHAT, Verdict::Doubtful, format!("not valid without the cluster's definitions: {errors}")), None)
         }
         Ok(plan) => {
             let found = format!("{} views, sources: {}", plan.views.len(), plan.sources.names());
@@ -149,7 +149,7 @@ async fn access(config: &NodeConfig) -> Vec<Finding> {
     };
 
     let issuer_findings = issuers.into_iter().map(|(name, keys)| match keys {
-        Ok(0) => finding("issuer", Verdict::Doubtful, format!("{name} has no key for signatures")),
+        Ok(0) => finding("issuer", Verdict::Doubtful, format!("{name} has no signing key")),
         Ok(keys) => finding("issuer", Verdict::Good, format!("{name}, keys: {keys}")),
         Err(error) => finding("issuer", Verdict::Doubtful, format!("{name}: {error:#}")),
     });
@@ -234,7 +234,7 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
     let clock = store.usage().clock_ahead.map(|ahead| {
         let seconds = ahead.0.unsigned_abs() as f64 / 1e6;
         if ahead.0.abs() <= CLOCK_SKEW_MAX.0 {
-            return finding("clock", Verdict::Good, "at most 2 s apart from the object store");
+            return finding("clock", Verdict::Good, "within 2 s of the object store");
         }
         let side = if ahead.0 > 0 { "behind" } else { "ahead of" };
         let found =

@@ -52,7 +52,7 @@ pub(super) struct EraseArguments {
 struct EraseOptions {
     #[command(flatten)]
     keys: KeyArguments,
-    /// Only check the keys, and list the views and sources that are concerned.
+    /// Only check the keys, and list the affected views and sources.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -64,19 +64,19 @@ struct EraseOptions {
 
 #[derive(Debug, Subcommand)]
 enum EraseCommand {
-    /// Show what each erasure still waits for.
+    /// Show what each erasure is still waiting for.
     ///
-    /// Exit code 0 if all erasures are complete, and otherwise 3. A node that is down does not prevent that: it is
-    /// listed, and removes the records at its start.
+    /// Exit code 0 if all erasures are complete, and otherwise 3. A node that is down does not block completion: it is
+    /// listed, and removes the records when it starts.
     Status {
         /// How long to wait until all erasures are complete.
         #[arg(long, value_parser = duration)]
         wait: Option<Duration>,
     },
-    /// Search all objects and all live nodes for some keys.
+    /// Search all objects and all live nodes for the given keys.
     ///
-    /// Exit code 1 if an entity or a record of a key is found, also one from after its erasure, or if something cannot
-    /// be read. The text of a key in other entities and records is a mention, and causes only a warning.
+    /// Exit code 1 if an entity or a record of a key is found, even one created after the erasure, or if something
+    /// cannot be read. The text of a key in other entities and records is a mention, and causes only a warning.
     Verify {
         #[command(flatten)]
         keys: KeyArguments,
@@ -112,7 +112,7 @@ async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> an
     if !dry_run && confirm.would_ask() {
         let planned = with_progress("checking the keys", client.erase(request(true))).await?;
         print_warnings(&planned.warnings);
-        remark!("this erases {counts}, each by itself, and cannot be undone");
+        remark!("this erases {counts}, each as a separate key, and cannot be undone");
         for line in scope(&planned) {
             remark!("{line}");
         }
@@ -157,7 +157,7 @@ fn show(reply: &EraseResponse, counts: &str, output: OutputFormat) {
         say!("{line}");
     }
     if control_index.is_some() {
-        say!("the stored records are removed in the background; `featuregrid erase status` shows how far that is");
+        say!("the stored records are removed in the background; `featuregrid erase status` shows the progress");
     }
 }
 

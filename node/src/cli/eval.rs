@@ -31,8 +31,7 @@ pub(super) struct EvalArguments {
     #[arg(required = true)]
     definitions: Vec<PathBuf>,
     /// Events: a file (JSON, CSV or Parquet) or a folder, local or in a bucket (s3://, gs://, az://); with several
-    /// sources SOURCE=FILE.
-    /// May be repeated.
+    /// sources, use SOURCE=FILE. May be repeated.
     #[arg(long, required = true)]
     events: Vec<String>,
     #[command(flatten)]

@@ -13,10 +13,10 @@ use featuregrid_training::TrainingOptions;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EventFileArguments {
-    /// Order in which events count [default: time for CSV, Parquet and JSON arrays without `offset`, else arrival].
+    /// Event processing order [default: time for CSV, Parquet and JSON arrays without `offset`, else arrival].
     #[arg(long, value_enum)]
     order: Option<OrderArgument>,
-    /// Column of the spine that has the times [default: as_of].
+    /// Spine column that contains the timestamps [default: as_of].
     #[arg(long, value_name = "COLUMN")]
     as_of_column: Option<String>,
     /// Name every result VIEW__RESULT, so that no other view can change the name.
@@ -26,7 +26,7 @@ pub(super) struct EventFileArguments {
     format: FileFormatArguments,
     /// Memory to use, for example 8GiB [default: half of the memory].
     ///
-    /// The events that do not fit beside the spine and its values go to a temporary file, in the folder of TMPDIR.
+    /// The events that do not fit alongside the spine and its values spill to a temporary file in TMPDIR.
     #[arg(long, value_parser = featuregrid_base::memory::parse_size)]
     memory: Option<usize>,
     /// Number of threads that decode events and compute values [default: one for each core].
@@ -36,16 +36,17 @@ pub(super) struct EventFileArguments {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct NotationArguments {
-    /// Zone of times without an offset in CSV and Parquet files and in a spine, for example UTC or Europe/Berlin.
+    /// Time zone for timestamps without an offset in CSV and Parquet files and in a spine, for example UTC or
+    /// Europe/Berlin.
     ///
     /// The `zone` of a field in the definitions takes precedence. Parquet events stay in UTC, with a warning, if the
     /// command also has a CSV file or a spine with such times.
     #[arg(long, value_parser = known_zone)]
     zone: Option<String>,
-    /// Decimal mark of the numbers in CSV files [default: what each column shows].
+    /// Decimal mark of the numbers in CSV files [default: detected per column].
     #[arg(long, value_enum)]
     decimal_mark: Option<DecimalMark>,
-    /// Order of dates such as 3/5/2026 in CSV files [default: what each column shows].
+    /// Order of dates such as 3/5/2026 in CSV files [default: detected per column].
     #[arg(long, value_enum)]
     date_order: Option<DateOrder>,
 }
@@ -143,5 +144,5 @@ pub(super) fn registry_client(url: Option<String>) -> anyhow::Result<Option<Regi
 }
 
 fn known_zone(name: &str) -> Result<String, &'static str> {
-    zone::find(name).map(|_| name.to_owned()).ok_or("write UTC or a name of the IANA database, such as Europe/Berlin")
+    zone::find(name).map(|_| name.to_owned()).ok_or("write UTC or an IANA time zone name, such as Europe/Berlin")
 }

@@ -44,7 +44,7 @@ pub(super) struct ExplainArguments {
     /// List only the events of the tile that contains this time.
     #[arg(long, value_name = "TIME", value_parser = Timestamp::parse)]
     tile: Option<Timestamp>,
-    /// The most records to read, or all [default: 5000000].
+    /// Maximum number of records to read, or `all` [default: 5000000].
     #[arg(long, value_name = "RECORDS", value_parser = scan_limit)]
     scan: Option<u64>,
     /// Explain an earlier value: a file with the output of `get -o json`.
@@ -138,8 +138,9 @@ impl SavedReply {
         let control_index = reply["control_index"].as_u64().with_context(no_offsets)?;
 
         let found = if views.contains_key(view) { raw_feature_value(text, feature) } else { None };
-        let raw_value = found
-            .with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
+        let raw_value = found.with_context(|| {
+            format!("it has no value for `{view}:{feature}`, so it belongs to another view or feature")
+        })?;
 
         let status = reply["status"][feature].as_str().and_then(v1::Status::from_str_name);
         let flags = reply["flags"][feature].as_array().into_iter().flatten().filter_map(Json::as_str);

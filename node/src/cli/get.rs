@@ -43,7 +43,7 @@ pub(super) struct GetArguments {
     keys: Vec<String>,
     #[command(flatten)]
     selection: SelectionArguments,
-    /// Request value for on-demand features; may be repeated. A list or a vector is JSON.
+    /// Request value for on-demand features; may be repeated. Write a list or a vector as JSON.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
     /// Your id for this read in the decision log of the service.
@@ -54,7 +54,7 @@ pub(super) struct GetArguments {
     as_of: Option<String>,
     /// Refuse to read state that is older than this, for example 1s.
     ///
-    /// With this flag, a node that still rebuilds its state answers too, if the state is recent enough.
+    /// With this flag, a node that is still rebuilding its state also answers, if the state is recent enough.
     #[arg(long, value_name = "AGE", value_parser = duration)]
     max_staleness: Option<Duration>,
     /// Deadline of the read [default: 5s].

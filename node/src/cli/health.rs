@@ -45,7 +45,8 @@ pub(super) struct HealthArguments {
 enum HealthCommand {
     /// Compare served values with a training set from now on.
     ///
-    /// Without a reference, they are compared with the same hours one day earlier. A new one replaces the old one.
+    /// Without a reference, values are compared with the same hours one day earlier. A new reference replaces the old
+    /// one.
     Reference {
         /// The output of `training-set`, with at least 1,000 rows: Parquet, CSV or JSON lines.
         #[arg(required_unless_present = "clear")]
@@ -53,7 +54,7 @@ enum HealthCommand {
         /// Only the features of this view; may be repeated.
         #[arg(long = "view", value_name = "VIEW")]
         views: Vec<String>,
-        /// Decimal mark of a CSV file, if its numbers leave it open.
+        /// Decimal mark of a CSV file, if its numbers are ambiguous.
         #[arg(long, value_enum)]
         decimal_mark: Option<DecimalMark>,
         /// Remove the reference.

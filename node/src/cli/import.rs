@@ -47,8 +47,7 @@ use super::progress::ProgressLine;
 /// A script may import directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(20);
 const BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const UNTIL_IS_MISSING: &str =
-    "--until is missing: the files count before that time, and the topic from then on; --dry-run prints the safe times";
+const UNTIL_IS_MISSING: &str = "--until is missing: the files are used before that time, and the topic from then on; --dry-run prints the safe times";
 
 /// `featuregrid import`
 #[derive(Debug, clap::Args)]
@@ -58,31 +57,32 @@ pub(super) struct ImportArguments {
     /// Event files (JSON, CSV or Parquet) or folders, local or in a bucket (s3://, gs://, az://), in any order.
     #[arg(required = true)]
     files: Vec<String>,
-    /// Time before which the files count, and from which the topic does, for example 2026-12-26T00:00:00Z
+    /// Cutover time: the files are used before it and the topic from then on, for example 2026-12-26T00:00:00Z
     /// [default, if the topic has never had a record: just after the newest event of the files].
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Add the time from the --until of the last import to this one, and keep the earlier imports.
+    /// Add the interval from the last import's --until to this one, and keep the earlier imports.
     #[arg(long, conflicts_with = "from")]
     append: bool,
-    /// Replace only the time from here to --until, and keep the rest of the earlier imports.
+    /// Replace only the interval from this time to --until, and keep the rest of the earlier imports.
     #[arg(long, value_name = "TIME", requires = "until")]
     from: Option<String>,
-    /// State that the source had no event before its imports, so that no window lacks any.
+    /// Declare that the source had no events before its imports, so all windows are complete.
     #[arg(long)]
     complete: bool,
-    /// Column with the time at which each event arrived, for example applied_at [default: its own time].
+    /// Column with the time at which each event arrived, for example applied_at [default: the event time].
     ///
-    /// In training sets with --known as-known, an event then counts from its arrival. Reads are not affected.
+    /// In training sets with --known as-known, an event is then included from its arrival time on. Reads are not
+    /// affected.
     #[arg(long, value_name = "COLUMN")]
     arrival_column: Option<String>,
     /// Check the files, and print the times that are safe as --until.
     #[arg(long)]
     dry_run: bool,
-    /// Count rows that have no usable time or cannot be decoded, instead of failing.
+    /// Skip and count rows that have no usable time or cannot be decoded, instead of failing.
     #[arg(long)]
     skip_invalid: bool,
-    /// Continue although events between the files and the topic are missing.
+    /// Continue even if events between the files and the topic are missing.
     #[arg(long)]
     allow_gap: bool,
     #[command(flatten)]
@@ -174,7 +174,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 
     let begun = call_after_backfills(&mut client, &arguments, &request, &mut waiting.wait).await?;
     if begun.is_in_force && *output == OutputFormat::Table {
-        say!("this import is in force already");
+        say!("this import is already in effect");
         return Ok(ExitCode::SUCCESS);
     }
     let mut change = begun.change.unwrap_or_default();
@@ -330,7 +330,7 @@ fn end_of_interval(arguments: &ImportArguments) -> anyhow::Result<Timestamp> {
     let until = arguments.until.as_deref().map_or(Ok(now), Timestamp::parse).context("--until")?;
     ensure!(
         until <= now,
-        "--until {until} is in the future, so live events would not count; set it to the end of the files"
+        "--until {until} is in the future, so live events would be ignored; set it to the end of the files"
     );
     Ok(until)
 }
@@ -365,7 +365,7 @@ fn start_of_append(earlier: &[ImportedInterval], until: Timestamp) -> anyhow::Re
             Ok(interval.from_micros.map_or(Timestamp::MIN, Timestamp))
         }
         Some(_) => bail!(
-            "the import reaches {end} already; set a later --until, or replace a time with --from instead of --append"
+            "the import already reaches {end}; set a later --until, or replace an interval with --from instead of --append"
         ),
     }
 }
@@ -410,11 +410,13 @@ async fn upload(
 
 async fn put(client: &mut AdminClient<NodeChannel>, file: PutImportFileRequest) -> anyhow::Result<u64> {
     let reply = client.put_import_file(file).await.map_err(ClassifiedError::from);
-    Ok(reply.context("the import is not complete; the same command continues it")?.into_inner().erased_rows)
+    Ok(reply.context("the import is not complete; run the same command to resume it")?.into_inner().erased_rows)
 }
 
 fn about_erased(rows: u64) -> Option<String> {
-    (rows > 0).then(|| format!("erased keys leave out {rows} of the rows; remove these keys from the files too"))
+    (rows > 0).then(|| {
+        format!("skipped {rows} of the rows because their keys were erased; remove these keys from the files too")
+    })
 }
 
 fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {
@@ -476,7 +478,7 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
     let Some((oldest, newest)) = times else { return };
     say!("the files have events from {oldest} to {newest}");
     if let Some(from) = request.from_micros.map(Timestamp) {
-        say!("they count from {from} on, and replace {} imported rows", checked.replaced_rows);
+        say!("they are used from {from} on, and replace {} imported rows", checked.replaced_rows);
     }
 }
 

@@ -32,15 +32,15 @@ pub(super) struct InitArguments {
     input: String,
     /// File to write, which must not exist; `-` is stdout.
     ///
-    /// A first test case goes beside NAME.yaml, into NAME.test.yaml, unless that exists.
+    /// A starter test case is written to NAME.test.yaml, next to NAME.yaml, unless that file exists.
     #[arg(short, long, default_value = "definitions.yaml")]
     output: PathBuf,
-    /// Columns of the join keys, with commas [default: the only one named like user_id whose values repeat].
+    /// Join key columns, comma-separated [default: the only column named like user_id whose values repeat].
     ///
     /// A nested value is named by its path, such as user.id, and the key of a Kafka record is record.key.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     key: Vec<String>,
-    /// Column of the event time [default: the only one with times].
+    /// Event time column [default: the only column with timestamps].
     ///
     /// The timestamp of a Kafka record is record.timestamp.
     #[arg(long, value_name = "COLUMN")]
@@ -48,13 +48,13 @@ pub(super) struct InitArguments {
     /// Read each record as the new version of the row with its record key [default: for Debezium, Maxwell and DMS].
     #[arg(long)]
     changes: bool,
-    /// For changes of rows, write a table even if the rows have a key and a time for aggregates.
+    /// For change data capture, define a table even if the rows have a key and a time for aggregates.
     #[arg(long, conflicts_with_all = ["key", "time"])]
     table: bool,
-    /// Name of the project and the source [default: that of the file or topic].
+    /// Name of the project and the source [default: the file or topic name].
     #[arg(long)]
     name: Option<String>,
-    /// Records to read: the first of a file, or the newest of a topic.
+    /// Number of records to sample: the first in a file, or the newest in a topic.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     sample: u32,
     #[command(flatten)]
@@ -62,19 +62,19 @@ pub(super) struct InitArguments {
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: Option<String>,
-    /// Setting of librdkafka; may be repeated.
+    /// A librdkafka setting; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE", requires = "brokers")]
     kafka_settings: Vec<String>,
     /// Avro or Protobuf schema of records that have no schema id.
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
-    /// Message of that Protobuf schema, if it has several.
+    /// Message type to use, if the Protobuf schema has several.
     #[arg(long, requires = "schema")]
     message: Option<String>,
-    /// Names of the cells of CSV records in a topic, with commas [default: column_1 and so on].
+    /// Column names for CSV records in a topic, comma-separated [default: column_1 and so on].
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     columns: Vec<String>,
-    /// Output format of the summary on stdout; `json` has the definitions too.
+    /// Output format of the summary on stdout; `json` also includes the definitions.
     #[arg(long, value_enum, default_value = "text")]
     report: ReportFormat,
 }
@@ -83,7 +83,10 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
     let InitArguments { input, output, report, .. } = arguments;
     let to_stdout = output.as_os_str() == "-";
     let already_exists_message = || {
-        format!("{}: the file exists, and `init` replaces none; remove it, or name another with `-o`", output.display())
+        format!(
+            "{}: the file exists, and `init` does not overwrite files; remove it, or name another with `-o`",
+            output.display()
+        )
     };
     ensure!(to_stdout || output.symlink_metadata().is_err(), already_exists_message());
 
@@ -169,7 +172,7 @@ fn print_next_steps(
     }
     if let Some(Err(why)) = newest_search {
         remark!(
-            "if the events are old, give `get` the newest time that `import` prints, as --as-of; it is unknown here: {why:#}"
+            "if the events are old, pass the newest time that `import` prints to `get` as --as-of; that time could not be determined: {why:#}"
         );
     }
 }

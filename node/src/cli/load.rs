@@ -33,7 +33,7 @@ pub(super) struct LoadArguments {
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
-    /// Setting of librdkafka; may be repeated.
+    /// A librdkafka setting; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
     kafka_settings: Vec<String>,
     /// Records per second.
@@ -61,11 +61,11 @@ pub(super) struct LoadArguments {
     monotonic: bool,
     /// Compare replies with the reference implementation.
     ///
-    /// Samples during the run at their own offsets, then the features of all entities. The topic must still hold all
-    /// records that the cluster has read.
+    /// Checks sampled replies during the run, each at its own offsets, and then the features of all entities. The topic
+    /// must still hold all records that the cluster has read.
     #[arg(long)]
     verify: bool,
-    /// Seed of records and reads.
+    /// Random seed for records and reads.
     #[arg(long, default_value_t = 7)]
     seed: u64,
     /// Output format.
@@ -88,7 +88,7 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     let has_topic = |source: &SourceId| !plan.sources.has_segments(*source);
     let followed = plan.sources.followed().map(|(source, _)| source);
     let Some(source) = std::iter::once(plan.sources.root_source(view.source)).chain(followed).find(has_topic) else {
-        bail!("the cluster has no source of events; start it with the definitions of `featuregrid demo`");
+        bail!("the cluster has no event source; start it with the definitions of `featuregrid demo`");
     };
     if arguments.verify
         && let Some(derived) = plan.sources.iter().find(|source| source.is_derived())

@@ -47,21 +47,21 @@ pub(super) struct MembersArguments {
     /// Wait until this many nodes answer reads and every range has an owner.
     #[arg(long, value_name = "NODES")]
     wait_for: Option<usize>,
-    /// Timeout of --wait-for.
+    /// Timeout for --wait-for.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum MembersCommand {
-    /// Deletes the records of nodes that are gone for good, so that erasures no longer list them as absent.
+    /// Delete the records of permanently removed nodes, so that erasures no longer list them as absent.
     Forget(ForgetArguments),
 }
 
 /// `featuregrid members forget`
 #[derive(Debug, clap::Args)]
 struct ForgetArguments {
-    /// Names of the nodes. Delete their data folders first, which may contain erased records.
+    /// Names of the nodes. Delete their data folders first, because these may contain erased records.
     #[arg(required = true)]
     nodes: Vec<String>,
     /// Address of any node of the cluster.
@@ -77,7 +77,7 @@ pub(super) struct RangesArguments {
     command: Option<RangesCommand>,
     #[command(flatten)]
     query: QueryArguments,
-    /// Only ranges that are still to move to another owner.
+    /// Only ranges that have yet to move to another owner.
     #[arg(long)]
     misplaced: bool,
     /// Also show hot keys and their share of the events.
@@ -87,7 +87,7 @@ pub(super) struct RangesArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum RangesCommand {
-    /// Doubles all ranges of a running cluster, once or several times. It cannot be undone.
+    /// Double the number of ranges in a running cluster, one or more times. This cannot be undone.
     Split(SplitArguments),
 }
 
@@ -184,7 +184,7 @@ async fn wait_for_members(
         let serving = if is_single_node {
             ensure!(
                 wanted <= 1,
-                "this is a single node, so {wanted} never answer; start it and the others with --gossip"
+                "this is a single node, so {wanted} nodes will never answer; start it and the others with --gossip"
             );
             let status = client.get_status(GetStatusRequest::default()).await.map_err(ClassifiedError::from)?;
             usize::from(status.into_inner().recovery.is_some_and(|recovery| recovery.done))

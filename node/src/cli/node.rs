@@ -452,9 +452,7 @@ fn disk_budget(configured: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
         DiskBudget::Off => 0,
         DiskBudget::Bytes(bytes) => bytes,
         DiskBudget::Half => {
-            data.available_bytes()
-                .context("cannot read the free space of the disk of node.data; set node.disk_budget")?
-                / 2
+            data.available_bytes().context("cannot read the free disk space for node.data; set node.disk_budget")? / 2
         }
     })
 }

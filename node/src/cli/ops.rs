@@ -18,10 +18,10 @@ pub(super) struct OpsArguments {
     /// Test each operator over each window: start a node, and compare every value with the reference implementation.
     #[arg(long)]
     verify: bool,
-    /// Number of events of --verify.
+    /// Number of events for --verify.
     #[arg(long, default_value_t = 20_000, requires = "verify")]
     events: u64,
-    /// Seed of the events of --verify.
+    /// Random seed for the --verify events.
     #[arg(long, default_value_t = 7, requires = "verify")]
     seed: u64,
     /// Output format of --verify.

@@ -39,7 +39,7 @@ pub(super) struct ProduceArguments {
     /// Kafka bootstrap servers.
     #[arg(long, required_unless_present = "print_schema")]
     brokers: Option<String>,
-    /// Setting of librdkafka; may be repeated.
+    /// A librdkafka setting; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
     kafka_settings: Vec<String>,
     /// Topic [default: payments, raw_readings or user_events].
@@ -71,7 +71,7 @@ pub(super) struct ProduceArguments {
     /// Print the Avro schema of the records, and append nothing.
     #[arg(long)]
     print_schema: bool,
-    /// Seed of the records; their times differ between runs.
+    /// Random seed for the records; their times differ between runs.
     #[arg(long, default_value_t = 7)]
     seed: u64,
     /// Output format.
@@ -83,7 +83,7 @@ pub(super) struct ProduceArguments {
 enum PayloadFormat {
     /// One JSON object.
     Json,
-    /// With a schema registry, Avro after Confluent's prefix with the schema id; otherwise plain Avro.
+    /// With a schema registry, Avro with Confluent's schema id prefix; otherwise plain Avro.
     Avro,
 }
 

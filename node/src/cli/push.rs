@@ -36,10 +36,10 @@ pub(super) struct PushArguments {
     /// The event in the format of the source; `-` reads it from standard input.
     #[arg(required_unless_present_any = ["file", "delete", "events"])]
     event: Option<String>,
-    /// File whose bytes are the event.
+    /// Read the event's raw bytes from this file.
     #[arg(long, conflicts_with = "event")]
     file: Option<PathBuf>,
-    /// Delete a row of a table, or of a source with `row_key`, by a tombstone for --key.
+    /// Delete a row of a table, or of a source with `row_key`, by sending a tombstone for --key.
     #[arg(long, requires = "key", conflicts_with_all = ["event", "file"])]
     delete: bool,
     /// Feature views to show.
@@ -51,7 +51,7 @@ pub(super) struct PushArguments {
     /// Your id for this push in the decision log of the service.
     #[arg(long, value_name = "ID", requires = "service", conflicts_with = "events")]
     decision_id: Option<String>,
-    /// Also show the requested views that do not take the event, as `push_returns: all` does.
+    /// Also show the requested views that do not accept the event, as `push_returns: all` does.
     #[arg(long, conflicts_with = "events")]
     all_features: bool,
     /// Request value for on-demand features; may be repeated [default: the event's field of that name].
@@ -59,7 +59,7 @@ pub(super) struct PushArguments {
     request: Vec<String>,
     /// Key of the record [default: the row key, or the first join key].
     ///
-    /// All changes of a row need the same key, so that they stay in order.
+    /// All changes to a row need the same key, so that they stay in order.
     #[arg(long)]
     key: Option<String>,
     /// Header of the record; may be repeated.
@@ -156,13 +156,11 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
 
     // A row of a table has no token, and no features.
     if arguments.all_features && reply.token.is_some() && !reply.all_features {
-        bail!(
-            "the event was appended, but the node is of an earlier release, which ignores --all-features; upgrade it"
-        );
+        bail!("the event was appended, but the node runs an earlier release, which ignores --all-features; upgrade it");
     }
     if !reply.omitted_views.is_empty() {
         remark!(
-            "warning: these views do not take the event, and are left out: {}; use --all-features, or `push_returns: all`",
+            "warning: these views do not accept the event, and are left out: {}; use --all-features, or `push_returns: all`",
             reply.omitted_views.join(", ")
         );
     }

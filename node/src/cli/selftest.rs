@@ -22,7 +22,7 @@ use super::{ADDRESS, ReportFormat, duration, exit_code, millis};
 pub(super) enum SelftestCommand {
     /// Check that all nodes of a running cluster return the same values.
     ///
-    /// Also checks that the accounting of each node holds, no partition is halted, and each range has an owner.
+    /// Also checks that each node's accounting balances, no partition is halted, and each range has an owner.
     #[command(name = "grid")]
     Cluster(ClusterSelftestArguments),
     /// Check that an object store supports conditional writes.
@@ -65,7 +65,7 @@ pub(super) struct ClusterSelftestArguments {
     /// Its entity is called `selftest`. Other consumers of the topic get the record too.
     #[arg(long, value_name = "SOURCE")]
     push: Option<String>,
-    /// Also check that this file or folder has the definitions in force [env: FEATUREGRID_EXPECTED_DEFINITIONS].
+    /// Also check that this file or folder matches the active definitions [env: FEATUREGRID_EXPECTED_DEFINITIONS].
     #[arg(long, value_name = "FILE")]
     definitions: Option<PathBuf>,
     #[command(flatten)]

@@ -63,7 +63,7 @@ pub(super) fn run(command: &SimulatorCommand) -> anyhow::Result<ExitCode> {
             })
         ),
         ReportFormat::Text => say!(
-            "{served} reads served of {} records, {restarts} crashes, {late_corrections} late corrections; {corrected} reads differ as happened; {}",
+            "{served} reads served of {} records, {restarts} crashes, {late_corrections} late corrections; {corrected} reads differ in as-happened mode; {}",
             run.log.len(),
             out.display()
         ),

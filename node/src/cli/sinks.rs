@@ -51,15 +51,15 @@ enum SinksCommand {
     },
     /// Compare the topic of a sink with the reference implementation.
     ///
-    /// Both topics must be complete and fit into memory. Exit code 1 if a record is missing or differs, or is repeated
-    /// in spite of `exactly_once`.
+    /// Both topics must be complete and fit into memory. Exit code 1 if a record is missing or differs, or is
+    /// duplicated despite `exactly_once`.
     Verify {
         /// Name of the sink.
         name: String,
         /// Kafka bootstrap servers.
         #[arg(long)]
         brokers: String,
-        /// Setting of librdkafka; may be repeated.
+        /// A librdkafka setting; may be repeated.
         #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
         kafka_settings: Vec<String>,
     },
@@ -67,7 +67,7 @@ enum SinksCommand {
     Resend {
         /// Name of the sink.
         name: String,
-        /// How long to wait until all are delivered.
+        /// How long to wait until all records are delivered.
         #[arg(long, value_parser = duration, default_value = "10m")]
         wait: Duration,
     },
@@ -101,7 +101,7 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Requests a record for every entity from the sink `name`, and waits until all are delivered.
+/// Requests a record for every entity from the sink `name`, and waits until all records are delivered.
 async fn resend(client: &mut Client, address: &str, name: &str, wait: Duration) -> anyhow::Result<()> {
     answer(client.resend_sink(v1::ResendSinkRequest { sink: name.to_owned() }).await)?;
     let status = client::admin(address, Duration::ZERO).await?.get_status(v1::GetStatusRequest::default()).await;
@@ -120,7 +120,7 @@ async fn resend(client: &mut Client, address: &str, name: &str, wait: Duration) 
             return Ok(());
         }
         let has_time_left = backoff.pause_before(deadline).await;
-        ensure!(has_time_left, "the resend has not finished, and continues; see `featuregrid sinks`");
+        ensure!(has_time_left, "the resend has not finished, and is still running; see `featuregrid sinks`");
     }
 }
 

@@ -17,8 +17,8 @@ pub(super) enum SnapshotCommand {
     Ls(ls::SnapshotListArguments),
     /// Check everything that a restore, a backfill or a training set needs.
     ///
-    /// Reads the control log, snapshots, schemas, table logs, event history and imports, also while nodes run, and
-    /// writes nothing. Prints a line that names each damaged or missing object; exit code 0 only if there is none.
+    /// Reads the control log, snapshots, schemas, table logs, event history and imports, even while nodes are running,
+    /// and writes nothing. Prints a line that names each damaged or missing object; exit code 0 only if there is none.
     Verify(verify::SnapshotVerifyArguments),
     /// Wait until the latest snapshots contain everything that is in the log now.
     Wait(wait::SnapshotWaitArguments),

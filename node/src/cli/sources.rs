@@ -36,27 +36,27 @@ pub(super) struct SourcesArguments {
 enum SourcesCommand {
     /// Stop reading sources, to move them to another topic or Kafka cluster.
     ///
-    /// Reads to the end of the topic if it can, and waits until snapshots, history and sinks have all that was read.
-    /// Reads continue with growing staleness, and pushes are refused.
+    /// Reads to the end of the topic if it can, and waits until snapshots, history and sinks contain everything that
+    /// was read. Reads continue with growing staleness, and pushes are refused.
     Stop(SourceSelection),
-    /// Read stopped or halted sources again, from the topics that the definitions name.
+    /// Resume reading stopped or halted sources, from the topics that the definitions name.
     ///
-    /// The place is found by the content of the last records, so a mirror may have other offsets. State and history
-    /// stay. The command refuses to lose events without --allow-gap.
+    /// The position is found from the content of the last records, so a mirror may have different offsets. State and
+    /// history are preserved. The command refuses to lose events without --allow-gap.
     Resume {
         #[command(flatten)]
         selection: SourceSelection,
         /// Where to continue a topic that lacks the last record: `earliest`, or offsets such as `0=120,1=98` [default:
-        /// the first event that is newer than all counted ones; with --complete, the earliest].
+        /// the first event that is newer than all processed ones; with --complete, the earliest].
         #[arg(long, value_parser = start)]
         at: Option<ResumeStart>,
-        /// Continue although events are lost. Features have partial coverage until their windows have passed the gap.
+        /// Continue even if events are lost. Features have partial coverage until their windows have passed the gap.
         #[arg(long, conflicts_with = "complete")]
         allow_gap: bool,
-        /// State that the topic has exactly the events that were not read yet.
+        /// Declare that the topic contains exactly the events that have not been read yet.
         #[arg(long)]
         complete: bool,
-        /// State that a mirror has, or will get, all records that the old topic has after the stop.
+        /// Declare that a mirror has, or will get, all records that the old topic has after the stop.
         #[arg(long)]
         trust_mirror: bool,
         /// Only show where the sources would continue.
@@ -76,10 +76,10 @@ enum SourcesCommand {
 
 #[derive(Debug, clap::Args)]
 struct SourceSelection {
-    /// Names of sources of events.
+    /// Names of event sources.
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     names: Vec<String>,
-    /// All sources of events.
+    /// All event sources.
     #[arg(long)]
     all: bool,
 }

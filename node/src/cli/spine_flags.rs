@@ -29,7 +29,7 @@ pub(super) struct SpineArguments {
     /// Whether the values of a row include its own event [default: exclude].
     #[arg(long, value_enum, conflicts_with = "spine")]
     own_event: Option<OwnEvent>,
-    /// Make rows only for the events from this time on. Earlier events still count in the features.
+    /// Make rows only for the events from this time on. Earlier events still contribute to the features.
     #[arg(long, value_name = "TIME", conflicts_with = "spine")]
     from: Option<String>,
     /// Make rows only for the events before this time.
@@ -47,9 +47,9 @@ pub(super) struct SpineArguments {
     /// history, or the newest event in the files].
     #[arg(long, value_name = "TIME", requires = "labels")]
     labels_until: Option<String>,
-    /// Confirm that no event of a label is missing in a period, such as a holiday; may be repeated.
+    /// Confirm that no label events are missing in a period, such as a holiday; may be repeated.
     ///
-    /// A silence in that period then makes no label null, and a dip causes no warning. For example:
+    /// A gap in that period then does not make labels null, and a dip in volume causes no warning. For example:
     /// fraud=2026-12-24T00:00:00Z..2026-12-28T00:00:00Z
     #[arg(long, value_name = "NAME=FROM..UNTIL", requires = "labels")]
     labels_complete: Vec<String>,

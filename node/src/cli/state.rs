@@ -30,8 +30,8 @@ use super::{INTERRUPTED, duration, shutdown_signal};
 pub(super) enum StateCommand {
     /// Print a SHA-256 digest of the state of all entities.
     ///
-    /// Equal state has the same digest, whatever the number of ranges, the order in which partitions were read, and
-    /// restarts. With --address, a running node is asked; with --definitions, the command reads the log itself.
+    /// Equal state has the same digest, regardless of the number of ranges, the order in which partitions were read,
+    /// and restarts. With --address, a running node is asked; with --definitions, the command reads the log itself.
     Digest(StateDigestArguments),
 }
 
@@ -124,7 +124,7 @@ async fn digest_at_log_end(node: &Node, deadline: Instant) -> anyhow::Result<Dig
     // A derived source extends the events of another source with looked-up values, which depend on the time of the
     // lookup.
     if plan.derivations().loaded_derived().next().is_some() {
-        remark!("lookups that the object store lacks are read anew, so the digest may differ from that of a cluster");
+        remark!("lookups that the object store lacks are recomputed, so the digest may differ from that of a cluster");
     }
 
     // Wait for the ends of the topics, and for the derived sources to reach the same offsets.

@@ -196,7 +196,7 @@ fn snapshot_line(durability: &DurabilityStatus) -> String {
         );
     }
     if durability.alarm {
-        line += "; ALARM: snapshots fail, check the object store";
+        line += "; ALARM: snapshots are failing, check the object store";
     }
     line
 }

@@ -21,9 +21,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) enum StoreCommand {
     /// Copy the object store of a cluster, and verify the copy.
     ///
-    /// Nodes may run meanwhile. The same command continues an interrupted copy, and refreshes an earlier one. Endpoint,
+    /// Nodes can keep running. Rerun the command to resume an interrupted copy or refresh an earlier one. Endpoint,
     /// region and encryption of both stores come from the environment or the configuration file. Exit code 0 only if
-    /// the copy is whole.
+    /// the copy is complete and intact.
     Copy {
         /// The store of the cluster: s3://BUCKET/PREFIX (also gs:// and az://) or file:///FOLDER.
         from: String,
@@ -31,7 +31,7 @@ pub(super) enum StoreCommand {
         to: String,
         /// Output format of the summary.
         ///
-        /// Damages are always printed as lines.
+        /// Damaged objects are always listed as plain text.
         #[arg(short, long, value_enum, default_value = "text")]
         output: ReportFormat,
     },

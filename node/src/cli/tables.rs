@@ -46,16 +46,16 @@ pub(super) struct TablesArguments {
 
 #[derive(Debug, Subcommand)]
 enum TablesCommand {
-    /// Wait until all nodes serve what the source of a table has now.
+    /// Wait until all nodes serve the current contents of a table's source.
     ///
-    /// Exit code 1 if the source is refused, and 3 if the wait ends first. The load continues then.
+    /// Exit code 1 if the source is refused, and 3 if the wait times out. In that case, the load continues.
     Sync {
         /// Name of the table, or of a source with `row_key`.
         name: String,
         /// Compare the whole source with the table.
         #[arg(long)]
         compare: bool,
-        /// Compare, and load the source in spite of `max_missing`, `max_rejected` and a last line without an end.
+        /// Compare, and load the source despite `max_missing`, `max_rejected` or an unterminated last line.
         ///
         /// A source with `row_key` needs this if the comparison would delete more than half of its rows.
         #[arg(long)]
@@ -65,7 +65,7 @@ enum TablesCommand {
         prune: bool,
         /// Confirm that a new snapshot has sent all rows again.
         ///
-        /// This ends the flags for records that retention has deleted, and for join keys that Debezium has left out.
+        /// This clears the flags for records that retention has deleted, and for join keys that Debezium has left out.
         #[arg(long)]
         complete: bool,
         #[command(flatten)]
@@ -115,7 +115,7 @@ async fn confirm_prune(client: &mut Client, name: &str, confirm: &ConfirmArgumen
 
     let least = if is_count_exact { "" } else { "at least " };
     remark!(
-        "this withdraws {least}{} rows of `{name}` that its files no longer have, also from training sets as happened",
+        "this withdraws {least}{} rows of `{name}` that its files no longer have, including from as-happened training sets",
         table.stale_rows
     );
     confirm.ask()?;
@@ -144,7 +144,7 @@ async fn sync_and_show(
             Err(status) if !is_timeout(&status) => return Err(needing("tables")(status).into()),
             Err(status) => {
                 if left <= CALL_TIMEOUT {
-                    remark!("the wait has ended: {}", status.message());
+                    remark!("the wait timed out: {}", status.message());
                     return Ok(ExitCode::from(WAIT_ENDED));
                 }
 
@@ -194,7 +194,7 @@ fn show_pruned(name: &str, summary: &v1::TableSummary, took_one_call: bool) {
         // After several calls, the last load may not be the one that has withdrawn the rows.
         _ => say!("{}: {} stale rows remain", name, summary.stale_rows),
     }
-    say!("{}: rows of files that are gone no longer count, also in training sets as happened", name);
+    say!("{}: rows of files that are gone are no longer used, even in as-happened training sets", name);
 }
 
 fn show(tables: &[v1::TableSummary], output: OutputFormat) {
@@ -229,7 +229,7 @@ fn notes(table: &v1::TableSummary) -> impl Iterator<Item = String> {
     let load =
         last_load.map(|load| format!("last load at {}: {load}", Timestamp(load.time_micros).floor(Span::seconds(1))));
     let stale = (*stale_rows > 0).then(|| {
-        format!("{stale_rows} stale rows stay, whose file is gone or whose new row is rejected; `featuregrid tables sync {name} --prune` withdraws them")
+        format!("{stale_rows} stale rows remain, whose file is gone or whose new row is rejected; `featuregrid tables sync {name} --prune` withdraws them")
     });
     [reason, load, stale]
         .into_iter()
@@ -249,6 +249,6 @@ pub(super) fn derived_notes(derived: &v1::DerivedSummary) -> impl Iterator<Item 
         format!("approximate lookups so far: {later} later, {rounded} rounded, {unfilled} unfilled; {state}")
     });
     let fill = (*filled > 0).then(|| format!("backfill {} has computed {filled} lookups", derived.fill_index));
-    let missed = (derived.missed > 0).then(|| format!("{} lookups have found nothing", derived.missed));
+    let missed = (derived.missed > 0).then(|| format!("{} lookups found nothing", derived.missed));
     [Some(records), missed, approximate, fill].into_iter().flatten()
 }

@@ -20,8 +20,8 @@ use super::variables::VariableArguments;
 pub(super) struct TestArguments {
     /// Definitions: files (YAML) or folders.
     ///
-    /// The cases of a folder are all its files `*.test.yaml`, and those of NAME.yaml are in NAME.test.yaml. If files of
-    /// cases are named too, only those run.
+    /// For a folder, all its `*.test.yaml` files are run. For NAME.yaml, NAME.test.yaml is run. If you also name test
+    /// files, only those are run.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]

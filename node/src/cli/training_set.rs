@@ -49,19 +49,19 @@ pub(super) struct TrainingSetArguments {
     /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
     ///
     /// With several sources write SOURCE=FILE. Files are local or in a bucket (s3://, gs://, az://). An object store is
-    /// s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources; TABLE=FILE then takes the place of the
-    /// history of that table.
+    /// s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources; TABLE=FILE then replaces that table's
+    /// history.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
     #[command(flatten)]
     rows: SpineArguments,
     /// File to write, local or in a bucket (s3://, gs://, az://): the rows of the spine with their features.
     ///
-    /// Its ending selects the format: .parquet, .csv, .tsv, .jsonl, or .arrows for an Arrow stream. Note that `-o json`
-    /// writes JSON lines to a file called `json`; for a result in JSON on stdout use `--report json`.
+    /// The file extension selects the format: .parquet, .csv, .tsv, .jsonl, or .arrows for an Arrow stream. Note that
+    /// `-o json` writes JSON lines to a file called `json`; for a result in JSON on stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
-    /// Feature views to compute, with commas [default: all whose join keys the spine has].
+    /// Feature views to compute, comma-separated [default: all whose join keys are in the spine].
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["service", "features"])]
     views: Vec<String>,
     #[command(flatten)]
@@ -71,13 +71,14 @@ pub(super) struct TrainingSetArguments {
     /// Leave out the statuses and the flags, so that only values follow the columns of the spine.
     #[arg(long)]
     no_status: bool,
-    /// How Parquet has the lists of `last_n`, `top_k` and their relatives. Sequences and all other lists are native.
+    /// How Parquet stores the lists of `last_n`, `top_k` and similar operators. Sequences and all other lists are
+    /// native.
     #[arg(long, value_enum, default_value = "json")]
     lists: ListForm,
     /// In CSV, put an apostrophe before each text that a spreadsheet would run as a formula, such as =1+1.
     #[arg(long)]
     escape_formulas: bool,
-    /// Events that count [default: as-known; with --spine-from, as-happened if no event has an arrival].
+    /// Events to include [default: as-known; with --spine-from, as-happened if no event has an arrival time].
     #[arg(long, value_enum)]
     known: Option<KnownArgument>,
     #[command(flatten)]
@@ -91,7 +92,7 @@ pub(super) struct TrainingSetArguments {
     /// What to do with rows that are newer than the event history. Event files are not checked.
     #[arg(long, value_enum, default_value = "auto")]
     incomplete: IncompletePolicy,
-    /// Continue without files of the event history that are gone. Windows that reach them have partial_coverage.
+    /// Continue even if event history files are missing. Windows that reach them have partial_coverage.
     #[arg(long)]
     allow_gap: bool,
     /// How long to wait until the event history covers all rows, for example 10m.

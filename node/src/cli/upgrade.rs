@@ -25,7 +25,7 @@ pub(super) struct UpgradeArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How long to wait until the level is in force, and then for the tables from topics.
+    /// How long to wait until the level takes effect, and then for tables that are loaded from topics.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
     /// Output format.
@@ -110,7 +110,7 @@ fn refill_warnings(plan: &Plan) -> Vec<String> {
     let names =
         derivations.derived_sources().into_iter().filter(looks_up_topic).map(|source| &plan.sources[source].name);
     Vec::from_iter(names.map(|name| format!(
-        "the lookups that `{name}` has stored before the upgrade are not corrected or flagged yet; run `featuregrid apply DEFINITIONS --refill {name}`"
+        "the lookups that `{name}` stored before the upgrade are not corrected or flagged yet; run `featuregrid apply DEFINITIONS --refill {name}`"
     )))
 }
 

@@ -20,7 +20,7 @@ use super::output::{OutputFormat, print_warnings, table};
 pub(super) struct UsageArguments {
     /// Only this view or service.
     view: Option<String>,
-    /// Only what was not read in the last seven days.
+    /// Only features and services not read in the last seven days.
     #[arg(long)]
     unread: bool,
     /// Address of any node of the cluster.

@@ -6,7 +6,7 @@ use featuregrid_files::definition_file::DefinitionInput;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct VariableArguments {
-    /// Value of a variable of the definitions; may be repeated, and wins over --vars.
+    /// Set a variable in the definitions; may be repeated, and overrides --vars.
     #[arg(long = "var", value_name = "NAME=VALUE")]
     assignments: Vec<String>,
     /// YAML file with values of variables; may be repeated.
@@ -19,7 +19,7 @@ pub(super) struct VariableArguments {
 pub(super) struct OwnerArguments {
     #[command(flatten)]
     pub(super) variables: VariableArguments,
-    /// The files stand only for the objects of their owner; those of other owners stay as they are.
+    /// Treat the files as covering only their owner's objects; other owners' objects are unchanged.
     #[arg(long)]
     pub(super) only: bool,
 }

@@ -26,7 +26,7 @@ fn node_starts_and_restarts_on_a_bucket() {
     let doctor = ["doctor", "--definitions", DEFINITIONS, "--store", "s3://grid/prod", "-o", "json"];
     let run = FinishedCommand::with_env(&s3.environment(), &doctor);
     assert_eq!(run.code, Some(0), "{}", run.stdout);
-    let expected = ["s3://grid/prod supports conditional writes", "at most 2 s apart from the object store"];
+    let expected = ["s3://grid/prod supports conditional writes", "within 2 s of the object store"];
     assert!(expected.iter().all(|expected| run.stdout.contains(expected)), "{}", run.stdout);
     let data = scratch.at("data");
     let serve = [

@@ -81,7 +81,7 @@ def test_files_and_topic_count_each_event_once(servers, kafka, s3, report):
         assert done["last_hour"]["files"] == done["last_hour"]["topic"] > 0
         assert payments.differing(cluster, file) == 0
         assert trained(file, payments.store) == expected
-        assert "in force already" in node.command(*command).stdout
+        assert "already in effect" in node.command(*command).stdout
         assert node.status()["control_index"] == done["control_index"]
 
         node.command("apply", tips)

@@ -199,7 +199,7 @@ def test_load_that_the_machine_cannot_carry_is_lowered_and_then_inconclusive(ser
 def start(servers, *arguments):
     """Returns when the cluster is whole, with the processes of its nodes."""
     process = servers.spawn(PROGRAM, "chaos", *arguments, "--out", out := servers.path("run"), stderr=subprocess.PIPE)
-    assert any("the cluster is whole" in line for line in process.stderr)
+    assert any("the cluster is healthy" in line for line in process.stderr)
     return process, out, Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
 
 

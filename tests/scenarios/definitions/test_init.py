@@ -188,7 +188,8 @@ def test_rows_without_a_key_are_filtered_and_codes_are_text(servers):
 def test_stray_text_and_long_fractions_have_a_warning(servers):
     rows = [f"u1,{cell},0.1234567,{0.1 + 0.2!r},176726880{nth}\n" for nth, cell in enumerate(["1", "2", "#DIV/0!"])]
     done = featuregrid("init", servers.write("events.csv", "".join(["user_id,a,b,c,ts\n", *rows])), "-o", "-")
-    assert '`a` is text, because "#DIV/0!" is no number' in done.stderr and "`b` has more than 6 digits" in done.stderr
+    assert '`a` is text, because "#DIV/0!" is not a number' in done.stderr
+    assert "`b` has more than 6 digits" in done.stderr
     assert re.findall(r"type: (.*) }", done.stdout) == ["text", "text", "decimal(6)", "decimal(1)", "timestamp(s)"]
 
 
@@ -216,7 +217,7 @@ BAD_FILES = {
         [],
         "can be the time: `ts`, `paid`; choose one with `--time`",
     ),
-    "words.csv": ("user_id,ts\nu1,noon\n", ["--time", "ts"], '"noon", which are no times'),
+    "words.csv": ("user_id,ts\nu1,noon\n", ["--time", "ts"], '"noon", which are not times'),
     "local.csv": (
         "user_id,ts\nu1,2026-01-01 12:00:00\n",
         [],

@@ -21,7 +21,7 @@ def pay(grid, sink):
 
 def request(node, sink):
     accepted = node.command("sinks", "resend", sink, "--wait", "1ms", check=False)
-    assert "has not finished, and continues" in accepted.stderr
+    assert "has not finished, and is still running" in accepted.stderr
 
 
 @pytest.mark.parametrize("fault", ["kill", "drain"])

@@ -129,7 +129,7 @@ def test_text_key_that_looks_like_a_float_is_a_warning(servers):
 
 
 def test_empty_input_is_a_warning(servers):
-    assert "the input has no event" in start(servers).command("push", "payments", "--events", "-", input="").stderr
+    assert "the input has no events" in start(servers).command("push", "payments", "--events", "-", input="").stderr
 
 
 def test_node_of_release_0_2_is_named_as_too_old(servers, release_0_2):

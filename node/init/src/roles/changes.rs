@@ -40,11 +40,11 @@ pub(super) fn layout(
     if !envelopes.has_record_key(sample) {
         ensure!(
             layout != ChangeLayout::Debezium,
-            "its records are changes of Debezium without a key; add a primary key to the table"
+            "its records are Debezium change events without a key; add a primary key to the table"
         );
         ensure!(!is_requested, "its records have no key that identifies a row; omit `--table` and `--changes`");
         sample.warnings.push(format!(
-            "the records are changes of rows, but have no record key, {COUNTED_AS_EVENTS}; for the current rows, sample a topic with keys, or add `row_key` and `delete_if`"
+            "the records are row changes, but have no record key, {COUNTED_AS_EVENTS}; for the current rows, sample a topic with keys, or add `row_key` and `delete_if`"
         ));
         return Ok(None);
     }
@@ -66,7 +66,7 @@ fn key_change_warning(layout: ChangeLayout, sample: &EventSample) -> Option<Stri
             "read the fields of the row's key from `data`, and "
         }
         ChangeLayout::Dms => {
-            "let the task send before images with the `FieldName` `old`, read the fields of the row's key from `data`, and "
+            "configure the task to send before images with the `FieldName` `old`, read the fields of the row's key from `data`, and "
         }
     };
     Some(format!(
@@ -106,7 +106,7 @@ pub(super) fn resemblance_warning(
         return None;
     };
     Some(format!(
-        "{sign}, as in changes of rows, but the source has no `row_key`, {COUNTED_AS_EVENTS}; if a record replaces the row with its key, add `--changes`"
+        "{sign}, which suggests row changes, but the source has no `row_key`, {COUNTED_AS_EVENTS}; if a record replaces the row with its key, add `--changes`"
     ))
 }
 
@@ -141,7 +141,7 @@ fn choose_time(
     sample: &EventSample,
     options: &InferenceOptions,
 ) -> anyhow::Result<InferredTime> {
-    let role = ["time at which a row was created", "--time", "has times that stay when the row changes"];
+    let role = ["time at which a row was created", "--time", "has times that stay the same when the row changes"];
     let has_word = |name: &str, words: [&str; 5]| words.iter().any(|word| name.to_lowercase().contains(word));
     let at = match &options.time {
         Some(wanted) => named(columns, "--time", wanted)?,

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use super::formats::BenchFormat;
 use crate::cpu;
 
-/// How far a process goes with each record.
+/// The last stage that each record passes through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum IngestBenchStage {
     /// The baseline: a plain consumer loop that XORs every payload byte.

@@ -261,7 +261,7 @@ impl FaultInjector {
             }
             ChaosFault::Isolate | ChaosFault::OneWay => {
                 let lost_messages = self.inject_inside(fault, nodes, ends, |injector| injector.is_missed(node)).await?;
-                lost_messages.map(|count| format!("{count} messages were lost, and others took it for down"))
+                lost_messages.map(|count| format!("{count} messages were lost, and other nodes considered it down"))
             }
             ChaosFault::StoreCut | ChaosFault::StoreOutage | ChaosFault::StoreErrors | ChaosFault::LogStall => self
                 .inject_inside(fault, nodes, ends, |_| true)
@@ -358,7 +358,7 @@ impl FaultInjector {
 
         let limit = seconds(self.patience.as_millis() as u64);
         bail!(
-            "the cluster is not whole within {limit}: {} of {} nodes answer, {}{obstacle}",
+            "the cluster did not become healthy within {limit}: {} of {} nodes answer, {}{obstacle}",
             self.views.len(),
             self.cluster.nodes().len(),
             self.owners()

@@ -29,7 +29,7 @@ pub enum ChaosFault {
     StoreCut,
     /// No node can reach the object store.
     StoreOutage,
-    /// The object store answers late, with 409, or not at all to a write.
+    /// The object store responds slowly, returns 409, or never responds to a write.
     StoreErrors,
     /// A node gets no records from the brokers.
     LogStall,
@@ -195,7 +195,7 @@ impl ChaosPlan {
             let targets = members.targets(step.fault);
             match step.node {
                 Some(_) if targets.is_empty() => {
-                    bail!("`steps[{at}]`: {} concerns all nodes; remove `node`", step.fault.name())
+                    bail!("`steps[{at}]`: {} affects all nodes; remove `node`", step.fault.name())
                 }
                 None if targets.is_empty() => {}
                 Some(node) if targets.contains(&node) => {}

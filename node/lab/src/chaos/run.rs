@@ -209,12 +209,12 @@ impl<'s> ChaosRun<'s> {
         self.load.produce(self.load.sample.initial).await?;
         self.injector.start_nodes(1..=size.nodes).await.context("at the start")?;
         self.sync_tables().await?;
-        eprintln!("{:>8}  the cluster is whole", seconds(self.injector.now_ms()));
+        eprintln!("{:>8}  the cluster is healthy", seconds(self.injector.now_ms()));
 
         let timeouts = ClientTimeouts { deadline: self.settings.deadline, ..ClientTimeouts::default() };
         let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
         let Some(reads) = self.find_read_rate(&client).await? else {
-            let why = "reads fail before the first fault, even one a second; raise --deadline, lower --nodes and --ranges, or use an optimized build on an idle machine";
+            let why = "reads fail before the first fault, even at one per second; raise --deadline, lower --nodes and --ranges, or use an optimized build on an idle machine";
             self.injector.timeline.check("the machine carries the load", RunVerdict::Inconclusive, why);
             return Ok(());
         };
@@ -242,7 +242,8 @@ impl<'s> ChaosRun<'s> {
                 return Ok(None);
             }
             let lower = rate.div_ceil(4);
-            let note = format!("The machine cannot carry {rate} reads a second, so they are lowered to {lower}.");
+            let note =
+                format!("The machine cannot sustain {rate} reads per second, so the rate is lowered to {lower}.");
             eprintln!("{:>8}  {note}", seconds(self.injector.now_ms()));
             self.injector.timeline.notes.push(note);
             rate = lower;
@@ -430,7 +431,7 @@ impl<'s> ChaosRun<'s> {
 
         // Use a fresh node number: joins may have used the two numbers after the initial nodes.
         let node = self.settings.plan.nodes + 3;
-        self.injector.start_nodes([node]).await.context("with a new node alone")?;
+        self.injector.start_nodes([node]).await.context("with only a new node")?;
         let restored = self.call("the digest", node, request, get_digest).await?.sha256;
         let detail = if restored == digest {
             format!("digest {digest:.16}")
@@ -507,9 +508,10 @@ impl<'s> ChaosRun<'s> {
             timeline.notes.push(format!("The clean-up failed: {error:#}"));
         }
         if let leftovers @ [_, ..] = &self.servers.leftovers()[..] {
-            timeline
-                .notes
-                .push(format!("The run has left {}. Delete them when you no longer need them.", leftovers.join(", ")));
+            timeline.notes.push(format!(
+                "The run left behind {}. Delete them when you no longer need them.",
+                leftovers.join(", ")
+            ));
         }
 
         let ReplayOutcome { compared, present, differing, .. } = self.replayed;

@@ -89,7 +89,7 @@ impl ChaosSample {
                 && of_source.flat_map(|sampled| &sampled.rows).all(|(view, _)| plan.views[*view].source != id)
             {
                 let advice = format!(
-                    "no view accepts any event of `{}`; correct the definitions, or take other --events",
+                    "no view accepts any event of `{}`; correct the definitions, or use different --events",
                     source.name
                 );
                 bail!([warnings, vec![advice]].concat().join("\n"));
@@ -215,7 +215,7 @@ impl ChaosSample {
             let source = &plan.sources[partition.source()];
             ensure!(
                 bytes <= MOCK_PARTITION_BYTES || !has_topic(source),
-                "a partition of `{}` would have {:.1} MiB, and the built-in brokers keep 5 MiB; use real ones with --brokers, or take fewer --events or more --partitions",
+                "a partition of `{}` would have {:.1} MiB, and the built-in brokers keep 5 MiB; use real ones with --brokers, or use fewer --events or more --partitions",
                 source.name,
                 bytes as f64 / f64::from(1 << 20)
             );
@@ -236,7 +236,7 @@ fn check_row_time(SourcePlan { name, .. }: &SourcePlan, newest: Timestamp) -> an
         "a row of `{name}` has the future time {newest}, so its effect would depend on the length of the run; remove it from --events"
     );
     Ok((now - newest > RECENT_ROW_AGE_MAX).then(|| {
-        format!("the newest row of `{name}` is from {newest}, and its views are read at the present time; to check short windows too, take newer --events")
+        format!("the newest row of `{name}` is from {newest}, and its views are read at the present time; to check short windows too, use newer --events")
     }))
 }
 

@@ -22,11 +22,11 @@ pub const UNLIMITED_RECORDS: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum SimulatedWorkload {
-    /// Payments of users, as in `featuregrid demo fraud`.
+    /// User payments, as in `featuregrid demo fraud`.
     Payments,
-    /// Readings of sensors, as in `featuregrid demo iot`.
+    /// Sensor readings, as in `featuregrid demo iot`.
     Sensors,
-    /// Clicks of users in a shop, as in `featuregrid demo reco`.
+    /// Clicks in an online shop, as in `featuregrid demo reco`.
     Clicks,
 }
 

@@ -86,7 +86,7 @@ fn check_definitions(
         return Ok(());
     }
     if served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions)) {
-        say!("the definitions of {file} answer after their backfill; `featuregrid status` shows its progress");
+        say!("the definitions of {file} will be served after their backfill; `featuregrid status` shows its progress");
         return Ok(());
     }
 
@@ -122,7 +122,7 @@ async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeR
     plan.sources.iter().filter(has_name).try_for_each(SourcePlan::require_own_events).map_err(anyhow::Error::msg)?;
     ensure!(
         plan.sources.iter().filter(has_name).all(|source| !source.has_row_key()),
-        "`{name}` has `row_key`, so a test record could replace a real row; name a source of events, or omit --push"
+        "`{name}` has `row_key`, so a test record could replace a real row; name an event source, or omit --push"
     );
     let Some(source) = plan.sources.event_sources().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.sources.names());

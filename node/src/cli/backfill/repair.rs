@@ -57,7 +57,7 @@ pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>)
             has_warned = true;
         }
         line.show(|| {
-            let usual = || format!("`{}` repairs the lookups of the events that came meanwhile", source.name);
+            let usual = || format!("`{}` is repairing the lookups of events that arrived in the meantime", source.name);
             format!("the change is active; {}", obstacle(source).unwrap_or_else(usual))
         });
         tokio::time::sleep(POLL_INTERVAL).await;

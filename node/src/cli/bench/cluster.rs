@@ -26,7 +26,7 @@ pub(in crate::cli) struct ClusterBenchArguments {
     /// Sizes of the clusters with the event history, 256 ranges, 24 partitions and 1 % late events.
     #[arg(long, value_delimiter = ',', default_value = "3", value_parser = clap::value_parser!(u8).range(1..=32))]
     nodes: Vec<u8>,
-    /// Number of events that each of these gets at full speed [default: 20 times --rate times --seconds].
+    /// Number of events sent to each of those clusters at full speed [default: 20 times --rate times --seconds].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     events: Option<u64>,
     /// Deadline of a read.

@@ -20,8 +20,8 @@ pub(in crate::cli) struct MemoryBenchArguments {
     ids: Option<u64>,
     /// Distribute events over entities by a Zipf law with this exponent.
     ///
-    /// The k-th most active entity has 1 / k^ZIPF of the events of the first. Six windows from 1m to 30d are measured
-    /// twice: with count and sum, and with five statistics.
+    /// The k-th most active entity gets 1 / k^ZIPF as many events as the most active one. Six windows from 1m to 30d
+    /// are measured twice: with count and sum, and with five statistics.
     #[arg(long, value_parser = exponent)]
     zipf: Option<f64>,
     /// Number of events.

@@ -11,7 +11,7 @@ use crate::cli::ReportFormat;
 /// `featuregrid bench operators`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct OperatorsBenchArguments {
-    /// Number of reads for each feature and kind of key. Three events precede each.
+    /// Number of reads for each feature and kind of key. Three events precede each read.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     reads: u32,
     /// Measure only the sum and the features whose definition contains this text.

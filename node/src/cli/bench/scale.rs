@@ -18,10 +18,10 @@ pub(in crate::cli) struct ScaleBenchArguments {
     /// Number of entities; one run for each number. The ratios compare the last run with the first.
     #[arg(long, value_delimiter = ',', default_value = "2000000,20000000", value_parser = clap::value_parser!(u64).range(1..=1 << 32))]
     entities: Vec<u64>,
-    /// Number of measured events, after the first of each entity.
+    /// Number of measured events, after each entity's first event.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     events: u64,
-    /// Memory for the entities; the others are evicted to disk.
+    /// Memory for the entities; those that do not fit are evicted to disk.
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
     memory_budget: usize,
     /// Memory for the whole process; by default twice --memory-budget, and at least 256MiB.

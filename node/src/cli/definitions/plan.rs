@@ -30,7 +30,7 @@ use crate::cli::variables::OwnerArguments;
 /// `featuregrid plan`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct PlanArguments {
-    /// Definitions in use, a YAML file or a folder; or, without NEW, the new ones, which are compared with the cluster.
+    /// Current definitions (a YAML file or a folder); without NEW, the new definitions to compare with the cluster.
     #[arg(value_name = "FILE")]
     first: PathBuf,
     /// New definitions. With --only, all paths are new, and are compared with the cluster.

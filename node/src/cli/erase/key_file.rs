@@ -13,7 +13,7 @@ use featuregrid_protocol::limits::ERASURE_KEYS_MAX;
 
 /// The warning for a CSV file that may be truncated. JSON needs none, because a truncated value does not parse.
 const NO_LINE_END: &str =
-    "the last line has no line end, so its value may be cut off and name another key; add one if the file is whole";
+    "the last line has no newline, so its value may be cut off and name another key; add one if the file is complete";
 
 #[derive(Debug, Default)]
 pub(super) struct KeyFile {
@@ -44,13 +44,14 @@ impl KeyFile {
         if columns.len() > 1 {
             let names = Vec::from_iter(columns).join("` and `");
             file.warnings.push(format!(
-                "{shown}: each value of `{names}` is a key of its own, with all its events; remove the columns that are not meant"
+                "{shown}: each value of `{names}` is a key of its own, with all its events; remove the columns that you do not want erased"
             ));
         }
 
         let padded = file.keys.iter().filter(|key| key.value.trim() != key.value).count();
         if padded > 0 {
-            file.warnings.push(format!("{shown}: outer spaces count as part of the key in {padded} of the values"));
+            file.warnings
+                .push(format!("{shown}: leading or trailing spaces are part of the key in {padded} of the values"));
         }
         Ok(file)
     }
@@ -138,7 +139,7 @@ fn key_columns<'n, 'k>(
 
     // The error does not list the file's column names: if the header is missing, these are the keys themselves.
     let wanted = || names::listed(join_keys.iter());
-    ensure!(!found.is_empty(), "no column is named like a join key; name that of the keys as one of {}", wanted());
+    ensure!(!found.is_empty(), "no column is named like a join key; rename the key column to one of {}", wanted());
     Ok(found)
 }
 
@@ -146,7 +147,7 @@ fn key_text(cell: TableCell<'_>) -> anyhow::Result<String> {
     // Floats that exactly represent an integer are converted first, so only doubtful ones remain as `Float`.
     let text = match cell.with_whole_floats() {
         TableCell::Float(_) => bail!("the float may have lost digits of the key; export keys as text or integers"),
-        TableCell::Nested(_) => bail!("a list or an object is no key; write one value in each row"),
+        TableCell::Nested(_) => bail!("a list or an object is not a valid key; write one value in each row"),
         TableCell::Number(digits) if digits.contains(['e', 'E']) => bail!("write the key without an exponent"),
         TableCell::Number(digits) => without_trailing_zeros(&digits).to_owned(),
         other => other.into_text().into_owned(),

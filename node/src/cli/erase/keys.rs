@@ -13,10 +13,10 @@ use crate::cli::output::print_warnings;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArguments {
-    /// A join key and one of its values. Each stands by itself: two of them do not name a pair.
+    /// A join key and one of its values. Each is treated separately: two of them do not form a composite key.
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<String>,
-    /// A CSV, JSON or Parquet file. Each value in a column that is named like a join key counts by itself.
+    /// A CSV, JSON or Parquet file. Each value in a column named after a join key is treated as a separate key.
     #[arg(long)]
     file: Option<PathBuf>,
 }

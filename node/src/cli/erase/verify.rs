@@ -66,10 +66,10 @@ fn show(reply: &VerifyErasureResponse, counts: &str) {
     }
 
     if !reply.found.is_empty() {
-        say!("data is left of {counts}; if `featuregrid erase status` shows nothing pending, run `featuregrid erase`");
+        say!("data remains for {counts}; if `featuregrid erase status` shows nothing pending, run `featuregrid erase`");
     } else if reply.problems.is_empty() {
-        say!("nothing was found of {counts}");
+        say!("nothing was found for {counts}");
     } else {
-        say!("the search is incomplete, so data may be left of {counts}");
+        say!("the search is incomplete, so data may remain for {counts}");
     }
 }

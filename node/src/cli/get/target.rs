@@ -48,7 +48,7 @@ impl<'a> ReadTarget<'a> {
         };
 
         let key = |pair: &&'a str| pair.split_once('=').map(|(name, value)| KeyArgument { name: name.into(), value });
-        let advice = if selection.is_empty() { "" } else { ", and no view beside --service or --features" };
+        let advice = if selection.is_empty() { "" } else { ", and do not combine a view with --service or --features" };
         let keys = pairs.iter().map(key).collect::<Option<_>>();
         let keys = keys.with_context(|| format!("write the entity as KEY=VALUE, for example user_id=u1{advice}"))?;
 

@@ -17,7 +17,7 @@ use crate::cli::store::settings_from_url;
 const FOLDER: &str = "/history/source=";
 const COPY_WARNING: &str = "the files are an event history outside a store that can be read, so each partition counts as complete only up to its last event; if possible, import the folder history/source=NAME in its store";
 const RENAMED_WARNING: &str =
-    "files of an event history were renamed, so their gaps cannot be found; import them under their original names";
+    "event history files were renamed, so their gaps cannot be found; import them under their original names";
 
 /// `None` unless the arguments name the history of one source in one store.
 pub(super) struct HistoryCheck(Option<HistoryOrigin>);

@@ -38,11 +38,11 @@ pub(super) struct ManyEventsArguments {
     /// Files (JSON, CSV or Parquet) or folders of many events, local or in a bucket (s3://, gs://, az://); `-` is
     /// standard input.
     ///
-    /// The events are appended in their order. Invalid ones are left out and counted.
+    /// The events are appended in order. Invalid ones are skipped and counted.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     #[arg(conflicts_with_all = ["event", "file", "delete", "features", "service", "request", "key", "headers"])]
     pub(super) events: Vec<String>,
-    /// Leave out the first N of those events, to continue a push that has stopped.
+    /// Skip the first N events, to resume an interrupted push.
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip: u64,
     #[command(flatten)]
@@ -72,7 +72,7 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     let prepared = prepare(arguments).await.context("no event was appended")?;
     print_warnings(&prepared.warnings);
     if prepared.events == 0 {
-        remark!("warning: the input has no event");
+        remark!("warning: the input has no events");
     }
 
     let mut tally = PushTally::default();
@@ -211,7 +211,7 @@ fn failure(status: Status, done_before: u64, batch_len: u64, output: OutputForma
     let doubt = match in_doubt {
         0 => String::new(),
         _ => format!(
-            ", but the next {in_doubt} may be in the log too, and count twice if they have no `event_id`, or are late then and replayed"
+            ", but the next {in_doubt} may be in the log too, and will count twice if they have no `event_id`, or if they are late on the retry and then replayed"
         ),
     };
     anyhow!(

@@ -20,7 +20,7 @@ pub(in crate::cli) struct SnapshotVerifyArguments {
     store: StoreArguments,
     /// Output format of the summary.
     ///
-    /// Damages are always printed as lines.
+    /// Damaged objects are always listed as plain text.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: ReportFormat,
 }

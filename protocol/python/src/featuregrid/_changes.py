@@ -189,7 +189,7 @@ def _await_repairs(nodes: NodePool, index: int, show: ShowProgress, context: Cal
         running = next((it for it in filled if it.derived.completes_change and it.state != "halted"), None)
         if running is None:
             break
-        step = f"`{running.name}` repairs the lookups of the events that came meanwhile"
+        step = f"`{running.name}` is repairing the lookups of events that arrived in the meantime"
         if context.remaining() <= 0:
             raise DeadlineExceeded(f"the change is active, and {step}; see `featuregrid status`")
         show(running.reason or step, 0, 0)

@@ -109,9 +109,7 @@ impl RecordExplainer<'_> {
         // reveal their duplicates are gone. `edge` is where those times end.
         let edge = source.stays_late_before(self.reader.partition);
         if time < edge {
-            return format!(
-                "event_timestamp: {time} is before {edge}, and was late when allowed_lateness was raised"
-            );
+            return format!("event_timestamp: {time} is before {edge}, and was late when allowed_lateness was raised");
         }
 
         let (clock, what) = match source.lateness_clock {

@@ -26,7 +26,9 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         return Err("this is a token, not a name; remove it and create a new one".to_owned());
     }
     if !(1..=64).contains(&name.len()) || !name.bytes().all(is_allowed) {
-        return Err(format!("`{name}` is not a valid name; use 1 to 64 characters from a-z, A-Z, 0-9, `_`, `-` and `.`"));
+        return Err(format!(
+            "`{name}` is not a valid name; use 1 to 64 characters from a-z, A-Z, 0-9, `_`, `-` and `.`"
+        ));
     }
     Ok(())
 }

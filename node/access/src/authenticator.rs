@@ -160,7 +160,9 @@ impl CallerAuthenticator {
         let known = rules.tokens.get(&sha256(token.as_bytes())).ok_or("the call has an unknown API token")?;
         let end = match &known.end {
             // `until` is the expiry as written in the access file.
-            Some((end, until)) if now >= *end => return Err(format!("token `{}` expired on {until}", known.name).into()),
+            Some((end, until)) if now >= *end => {
+                return Err(format!("token `{}` expired on {until}", known.name).into());
+            }
             Some((end, _)) => *end,
             None => NEVER,
         };

@@ -7,9 +7,13 @@ use tonic::metadata::MetadataValue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ReadRefusal {
-    #[error("the node is overloaded: its reads in flight have reached serve.max_reads; try another node, or retry later")]
+    #[error(
+        "the node is overloaded: its reads in flight have reached serve.max_reads; try another node, or retry later"
+    )]
     Full,
-    #[error("the node is overloaded: the read could not begin in time for its deadline; try another node, or retry later")]
+    #[error(
+        "the node is overloaded: the read could not begin in time for its deadline; try another node, or retry later"
+    )]
     Deadline,
     #[error(
         "the node is overloaded: other replies are using all of its reply memory; try another node, retry later, or \

@@ -42,7 +42,9 @@ impl<'y> TestCase<'y> {
 
         let read_nodes = reads_section.map(CaseEntry::items).transpose()?.unwrap_or_default();
         if read_nodes.is_empty() {
-            return Err(entry.mistake("the case has no expectations; add `reads`, each with `as_of`, `keys` and `expect`"));
+            return Err(
+                entry.mistake("the case has no expectations; add `reads`, each with `as_of`, `keys` and `expect`")
+            );
         }
         let reads = read_nodes.iter().map(|node| CaseRead::parse(plan, node)).collect::<Result<_, _>>()?;
         Ok(Self { entry, records, reads })
@@ -103,7 +105,8 @@ fn unexpected_outcome(ReplayedRecord { written, outcome, problem, .. }: &Replaye
 fn differences(replay: &CaseReplay<'_>, expected: &ViewExpectation<'_>, found: &EvaluatedView) -> Vec<CaseFailure> {
     let view = expected.entry.name;
     if expected.features.is_empty() {
-        let message = format!("there are no expected values for {view}; write its features with their values, or use --update");
+        let message =
+            format!("there are no expected values for {view}; write its features with their values, or use --update");
         return vec![CaseFailure { line: expected.entry.at.line, message, details: Vec::new() }];
     }
 

@@ -128,7 +128,9 @@ fn refuse_duplicates(node: &YamlNode) -> Result<(), CaseMistake> {
             let mut lines = BTreeMap::new();
             for entry in entries(node)? {
                 if let Some(first) = lines.insert(entry.name, entry.at.line) {
-                    return Err(entry.mistake(format!("`{:.80}` already appears in line {first}; remove one", entry.name)));
+                    return Err(
+                        entry.mistake(format!("`{:.80}` already appears in line {first}; remove one", entry.name))
+                    );
                 }
                 refuse_duplicates(entry.value)?;
             }

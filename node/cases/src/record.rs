@@ -92,7 +92,9 @@ fn partition_number(source: &SourcePlan, entry: CaseEntry<'_>) -> Result<u32, Ca
     match source.kind {
         SourceKind::Events | SourceKind::Derived(_) => {}
         SourceKind::ChangingRows(..) => {
-            return Err(entry.mistake("the changes of a source with `row_key` form a single ordered sequence; remove `$partition`"));
+            return Err(entry.mistake(
+                "the changes of a source with `row_key` form a single ordered sequence; remove `$partition`",
+            ));
         }
         SourceKind::Table(_) => {
             return Err(entry.mistake("the rows of a table form a single ordered sequence; remove `$partition`"));

@@ -55,8 +55,14 @@ impl UnusualRecords {
     fn warnings(&self) -> impl Iterator<Item = String> {
         let kinds = [
             (self.tombstones, "tombstones, which are not events and are left out"),
-            (self.admitted, "records with `admit`, which may be counted again if pushed twice, even with an `event_id`"),
-            (self.float_keys, "rows with a key like `7.0`, which is text here, and therefore a different entity from `7`"),
+            (
+                self.admitted,
+                "records with `admit`, which may be counted again if pushed twice, even with an `event_id`",
+            ),
+            (
+                self.float_keys,
+                "rows with a key like `7.0`, which is text here, and therefore a different entity from `7`",
+            ),
         ];
         kinds.into_iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{kind}: {count}"))
     }

@@ -78,7 +78,9 @@ async fn explain_wrong_endpoint(channel: &Channel, dial: &NodeDialer, endpoint: 
             let mut client = FeatureGridClient::new(dial.authorize(channel.clone(), endpoint));
             let read = client.get_features(GetFeaturesRequest::default()).await;
             read.is_err_and(|status| tls::is_unknown_service(&status)).then(|| {
-                format!("this is not the gRPC port for clients, but may be the port for peers, Feast or metrics; {advice}")
+                format!(
+                    "this is not the gRPC port for clients, but may be the port for peers, Feast or metrics; {advice}"
+                )
             })
         }
     }

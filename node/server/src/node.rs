@@ -340,7 +340,10 @@ impl Node {
         match self.ownership.owned().count() {
             0 => tracing::info!("all ranges were handed over"),
             left => {
-                tracing::warn!(left, "some ranges were not handed over; other nodes will take them over when the lease ends")
+                tracing::warn!(
+                    left,
+                    "some ranges were not handed over; other nodes will take them over when the lease ends"
+                )
             }
         }
     }

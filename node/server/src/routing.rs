@@ -67,7 +67,9 @@ pub enum ReadError {
     )]
     Stale,
     /// The node is still in its initial replay, or a shard is restarting.
-    #[error("the node is still rebuilding its state from the log; try again, and see `featuregrid status` if this persists")]
+    #[error(
+        "the node is still rebuilding its state from the log; try again, and see `featuregrid status` if this persists"
+    )]
     Rebuilding,
     /// No reachable node holds the key.
     #[error("no node that holds the key is responding; try again")]

@@ -53,9 +53,8 @@ impl SourceCommands {
             let advice = match source.derived() {
                 _ if !source.has_segments() => return Ok(id),
                 Some(derived) => format!("is derived, and stops and resumes with `{}`", derived.parent_name),
-                None => {
-                    "has a loader, which compares it with a new topic automatically; see `featuregrid tables`".to_owned()
-                }
+                None => "has a loader, which compares it with a new topic automatically; see `featuregrid tables`"
+                    .to_owned(),
             };
             Err(ClassifiedError::invalid(format!("{} `{name}` {advice}", source.noun())))
         };

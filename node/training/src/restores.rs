@@ -19,7 +19,8 @@ pub(crate) fn rows_before_restores(
 ) -> anyhow::Result<BTreeMap<String, usize>> {
     let mut effects = Vec::new();
     if mode == TrainingMode::AsKnown {
-        effects.push("without a token, they treat each event of that period as known from its log timestamp".to_owned());
+        effects
+            .push("without a token, they treat each event of that period as known from its log timestamp".to_owned());
     }
     let of_files = plan.tables().filter(|table| !plan.source_of(table).has_row_topic());
     let tables = Vec::from_iter(of_files.map(|table| format!("`{}`", table.name)));

@@ -136,7 +136,8 @@ fn declared(node: &YamlNode, errors: &mut ErrorCollector) -> DeclaredMetadata {
             },
             // The remaining key is `deprecated`.
             _ if ["", "true", "false", "yes", "no"].contains(&&*word.value.trim().to_lowercase()) => {
-                errors.add(word.at, "`deprecated` must be a message for users; write what to use instead, or remove it");
+                errors
+                    .add(word.at, "`deprecated` must be a message for users; write what to use instead, or remove it");
             }
             _ => metadata.deprecated = prose(&word, errors),
         }
@@ -176,7 +177,10 @@ fn prose(word: &LocatedText, errors: &mut ErrorCollector) -> String {
 /// Validates an owner or a tag. Access rights compare such labels, so invisible characters are not allowed.
 pub(super) fn label(LocatedText { at, value }: &LocatedText, what: &str, errors: &mut ErrorCollector) -> String {
     if !(1..=LABEL_BYTES_MAX).contains(&value.len()) || value.trim() != value || value.contains(char::is_control) {
-        errors.add(*at, format!("{what} must be one line of 1 to {LABEL_BYTES_MAX} bytes, without leading or trailing spaces"));
+        errors.add(
+            *at,
+            format!("{what} must be one line of 1 to {LABEL_BYTES_MAX} bytes, without leading or trailing spaces"),
+        );
     }
     value.clone()
 }

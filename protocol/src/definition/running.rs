@@ -31,12 +31,18 @@ pub(super) fn check_new_sources(
     for source in objects::all(root).filter(|object| object.is(ObjectKind::Source)) {
         let name = &source.name.value;
         if plan.tables().any(|table| table.name == *name && is_empty(table)) {
-            errors.add(source.name.at, format!("table `{name}` is new or changed, and its rows would be missing; {ADVICE}"));
+            errors.add(
+                source.name.at,
+                format!("table `{name}` is new or changed, and its rows would be missing; {ADVICE}"),
+            );
         } else if plan.sources.id_of(name).is_some_and(|source| needs_rows(served, plan, source)) {
             let why = "has `row_key`, so a new or changed view or format needs all its rows";
             errors.add(source.name.at, format!("source `{name}` {why}; {ADVICE}"));
         } else if plan.sources.id_of(name).is_some_and(|source| has_new_lookups(served, plan, source)) {
-            errors.add(source.name.at, format!("source `{name}` has new lookups, which would be missing for past events; {ADVICE}"));
+            errors.add(
+                source.name.at,
+                format!("source `{name}` has new lookups, which would be missing for past events; {ADVICE}"),
+            );
         } else if plan.sources.id_of(name).is_some_and(|source| served.source(source).is_none()) {
             errors.add(
                 source.name.at,

@@ -89,7 +89,9 @@ impl RequestColumn {
             return Err(self.malformed("`lengths` must add up to the number of values"));
         }
         for index in &self.null_items {
-            let item = items.get_mut(*index as usize).ok_or_else(|| self.malformed("`null_items` has an index that is out of range"))?;
+            let item = items
+                .get_mut(*index as usize)
+                .ok_or_else(|| self.malformed("`null_items` has an index that is out of range"))?;
             *item = RawRequestValue::Null;
         }
 

@@ -113,7 +113,11 @@ fn files_need_no_log_timestamps_under_reading_2() {
 #[test]
 fn suspicious_input_is_pointed_out() {
     let eval = |events, spine| run(&["eval"], &DEFINITIONS, events, spine);
-    assert_says(&eval(EVENTS, "user_id,as_of\n007,1772800000"), 0, r#"the spine has ["007"], and the events have ["7"]"#);
+    assert_says(
+        &eval(EVENTS, "user_id,as_of\n007,1772800000"),
+        0,
+        r#"the spine has ["007"], and the events have ["7"]"#,
+    );
     assert_says(&eval(EVENTS, "user_id,as_of\n7,20260305"), 0, "spine:2: `as_of` is read as 1970");
     assert_says(&eval(EVENTS, ""), 0, "the spine has no rows");
     assert_says(&eval("", SPINE), 0, "the events have no rows");

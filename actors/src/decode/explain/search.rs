@@ -104,7 +104,10 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
         // `reading: 1` does not follow paths into strings that contain JSON.
         return Some(match same.text_at {
             Some(at) if field.rules.reading == ReadingVersion::One => {
-                format!("`{}` is a string that contains JSON; reading: 2 looks inside", PathStep::join(&same.steps[..at]))
+                format!(
+                    "`{}` is a string that contains JSON; reading: 2 looks inside",
+                    PathStep::join(&same.steps[..at])
+                )
             }
             _ if same.steps == field.path => return None,
             _ => format!("the record has it as path: {}", PathStep::join(&same.steps)),

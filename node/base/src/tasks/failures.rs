@@ -67,7 +67,8 @@ impl TaskFailures {
         if failures >= FAILURES_REPORTED {
             // The obstacle omits the reason, which may quote a record.
             let waiting_for = format!("the task `{task}`, which has failed{times}");
-            self.obstacle.report(waiting_for, "the task is being restarted; report this as a bug, with the log of this node");
+            self.obstacle
+                .report(waiting_for, "the task is being restarted; report this as a bug, with the log of this node");
             self.obstacle.expire_after(OBSTACLE_LIFETIME);
         }
         delay

@@ -53,7 +53,8 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 
     let state = state(query, view, &reply, owner(calls, &reply.range).await, &windows);
     if request.as_of_micros.is_some() {
-        let note = "For a past time, only the selected view is shown, because each view may require a scan of its events.";
+        let note =
+            "For a past time, only the selected view is shown, because each view may require a scan of its events.";
         return Ok(ConsolePage::new("Entity", html! { (form) (state) (notice(StatusTone::Neutral, note)) }));
     }
 

@@ -30,7 +30,8 @@ impl ConsolePage {
 
     /// The page for a caller who may not see any object of the `kind` that the page is about.
     pub(crate) fn without_rights(title: &str, kind: &str) -> Self {
-        let message = format!("You do not have access to any {kind}. `featuregrid access whoami` shows your permissions.");
+        let message =
+            format!("You do not have access to any {kind}. `featuregrid access whoami` shows your permissions.");
         Self::new(title, html! { (heading(title, "")) p.card.empty { (sentence(&message)) } })
     }
 

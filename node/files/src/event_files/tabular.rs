@@ -181,7 +181,9 @@ impl TableBlock<'_> {
             }
 
             if names_other_source(&record, file) {
-                bail!("{at}: the row belongs to a different source than its file; write one file for each, as SOURCE=FILE");
+                bail!(
+                    "{at}: the row belongs to a different source than its file; write one file for each, as SOURCE=FILE"
+                );
             }
 
             fields.clear();

@@ -247,7 +247,9 @@ struct BlockChecker<'a, 'p, 'b> {
 impl RecordVisitor for BlockChecker<'_, '_, '_> {
     fn record(&mut self, source: SourceId, record: &FileRecord<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
         if record.source(self.checker.plan, source)? != source {
-            bail!(ClassifiedError::invalid("the row belongs to another source; import the files of each source separately"));
+            bail!(ClassifiedError::invalid(
+                "the row belongs to another source; import the files of each source separately"
+            ));
         }
         self.checker.add(&ImportedRow::of(record), record.arrival, location)
     }

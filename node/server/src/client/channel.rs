@@ -53,7 +53,9 @@ fn explain(address: &str, error: tonic::transport::Error) -> Status {
     let failed_to_connect = causes.iter().any(|cause| cause.is::<ConnectError>());
     Status::unavailable(match failed_to_connect {
         true => {
-            format!("the node at {address} no longer responds ({why}); start it again, or set --address to another node")
+            format!(
+                "the node at {address} no longer responds ({why}); start it again, or set --address to another node"
+            )
         }
         false => format!(
             "the connection to the node at {address} was lost ({why}), so the request may or may not have taken effect; see the log of that node, and check the result at a running node before you repeat the command"

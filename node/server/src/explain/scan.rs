@@ -172,7 +172,10 @@ impl StretchReader<'_> {
             retained = bounds()?;
         }
         if end > retained.end {
-            let why = format!("{name} ends at offset {}, before the offset {end} that the value was computed at", retained.end);
+            let why = format!(
+                "{name} ends at offset {}, before the offset {end} that the value was computed at",
+                retained.end
+            );
             return Err(PastError::Unreadable(why));
         }
 

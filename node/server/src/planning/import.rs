@@ -264,7 +264,10 @@ impl ImportDraft<'_> {
         let LackingEvents { oldest, newest } = self.proposal.lacking?;
         let (from, advice) = match oldest {
             Timestamp::MIN => (String::new(), "import that time range from other files with --from and --complete"),
-            _ => (format!("from {oldest} "), "set --until to a time before the gap, or import that time range from other files with --from"),
+            _ => (
+                format!("from {oldest} "),
+                "set --until to a time before the gap, or import that time range from other files with --from",
+            ),
         };
         Some(format!(
             "the files are an event history that lacks events {from}up to {newest}, so windows that overlap the gap have partial coverage; to close it, {advice}"

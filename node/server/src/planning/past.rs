@@ -127,7 +127,8 @@ impl<'c> PastEvents<'c> {
         allow_gap: bool,
     ) -> Result<BTreeMap<PartitionId, FoundPartition>, ClassifiedError> {
         let readable = self.services.require_readable(&self.services.plans.latest(), id);
-        readable.map_err(|error| error.context("a backfill cannot finish while a partition is halted or unreadable"))?;
+        readable
+            .map_err(|error| error.context("a backfill cannot finish while a partition is halted or unreadable"))?;
 
         let source_history = self.history_of(&source.name).await?;
         let mut damaged = source_history.damaged.first().cloned();

@@ -109,7 +109,8 @@ fn import_advice(served: &Plan, predecessor: &SourcePlan) -> String {
     let folders = Vec::from_iter(stored.map(|it| format!("history/source={}", it.stored_name())));
     // The histories overlap, so each must supply only its own interval.
     let folders = folders.join(", and with --append ");
-    let imports = if predecessor.past.import.is_some() { "; import the files of its earlier imports first" } else { "" };
+    let imports =
+        if predecessor.past.import.is_some() { "; import the files of its earlier imports first" } else { "" };
     format!(
         "after the switch, `featuregrid import {name}` can add the old history from the store: {folders}{imports} (docs/operate/sources.md)"
     )

@@ -190,7 +190,9 @@ async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), 
     let for_lookups =
         node.table_history.as_ref().filter(|_| !node.plans.latest().derivations().derived_sources().is_empty());
     let Some(writer) = node.history_writer.as_ref().or(for_lookups) else {
-        return Err(Status::failed_precondition("the node does not write an event history; set --store and --history-every"));
+        return Err(Status::failed_precondition(
+            "the node does not write an event history; set --store and --history-every",
+        ));
     };
     tokio::time::timeout_at(deadline.into(), writer.complete()).await.map_err(|_| {
         Status::deadline_exceeded(

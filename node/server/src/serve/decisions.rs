@@ -38,7 +38,9 @@ pub(super) fn require_spine(
     if may_know {
         return Ok(());
     }
-    Err(Status::permission_denied("the spine would reveal information about a source that this caller may not read; add it to the grant"))
+    Err(Status::permission_denied(
+        "the spine would reveal information about a source that this caller may not read; add it to the grant",
+    ))
 }
 
 /// `request` has the request values for each of the read indexes `views`.

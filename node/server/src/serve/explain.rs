@@ -216,7 +216,8 @@ impl Explainer<'_> {
     /// The time and offsets at which the earlier reply made this read, if the request includes such a reply.
     fn served(&self, read: usize) -> Result<Option<&v1::ServedPosition>, Status> {
         let name = self.plan.reads().read_name(read);
-        let lacks = || Status::invalid_argument(format!("the reply has no offsets for `{name}`; it comes from another view"));
+        let lacks =
+            || Status::invalid_argument(format!("the reply has no offsets for `{name}`; it comes from another view"));
         self.request.served.as_ref().map(|served| served.views.get(&name).ok_or_else(lacks)).transpose()
     }
 
@@ -248,7 +249,9 @@ impl Explainer<'_> {
             |partition: PartitionId| Some((partition, LogCursor::start(*served.offsets.get(&partition.number())?)));
         let ends: BTreeMap<_, _> = partitions.filter_map(end).collect();
         if ends.len() < served.offsets.len() {
-            return Err(Status::invalid_argument("the reply has offsets for partitions that do not exist in this cluster"));
+            return Err(Status::invalid_argument(
+                "the reply has offsets for partitions that do not exist in this cluster",
+            ));
         }
         self.replay_entity(query, as_of, ends, Timestamp::MAX).await
     }
@@ -339,7 +342,8 @@ impl Explainer<'_> {
             let _permit = self.scans.acquire().await;
             scan(&self.node.services, bounds, replay).await
         };
-        let timed_out = |_| Status::deadline_exceeded("the scan did not finish in time; lower --scan, or list one tile");
+        let timed_out =
+            |_| Status::deadline_exceeded("the scan did not finish in time; lower --scan, or list one tile");
         let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(timed_out)?;
         let (replay, report) = scanned.map_err(ClassifiedError::from)?;
 
@@ -504,8 +508,8 @@ impl Explainer<'_> {
             of_events => {
                 // A table may have dropped the row that the earlier reply saw, which would account for a difference.
                 let has_table = self.view_reads_table();
-                let lack =
-                    (has_table && difference.is_some()).then(|| "a table retains its old rows only for the `keep` period".to_owned());
+                let lack = (has_table && difference.is_some())
+                    .then(|| "a table retains its old rows only for the `keep` period".to_owned());
                 let (value, events) = of_events.map_or((explained.value, 0), |check| (check.value, check.events));
                 v1::ExplainCheck { value, events, ..self.verdict(is_partial, lack, difference.clone()) }
             }

@@ -115,7 +115,9 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
         Some(node) if !state.is_serving.load(Ordering::Relaxed) => {
             let have_brokers_answered = node.progress.rebuild.has_begun();
             if state.access.as_ref().is_some_and(|access| access.awaits_keys()) {
-                unready("the node is waiting up to a minute for the keys of an issuer; its log says why they are missing")
+                unready(
+                    "the node is waiting up to a minute for the keys of an issuer; its log says why they are missing",
+                )
             } else if have_brokers_answered {
                 unready("the node is reading the records since its last snapshot")
             } else {

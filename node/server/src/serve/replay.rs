@@ -279,7 +279,8 @@ impl DeadLetterReplay<'_> {
         let left_out = (replaced > 0).then(|| format!(
             "{replaced} records were skipped, because their time range was imported after they arrived; if the files lack one, select it with --partition and --offset"
         ));
-        let erased = (erased > 0).then(|| format!("{erased} of the records were skipped, because their keys were erased"));
+        let erased =
+            (erased > 0).then(|| format!("{erased} of the records were skipped, because their keys were erased"));
         let unread = (unread > 0).then(|| {
             format!("{unread} records were skipped, because their source is stopped, removed or being replaced")
         });

@@ -43,7 +43,9 @@ impl RequestedResults {
     pub(super) fn of(plan: &Plan, views: &[String], service: &str) -> Result<Self, Status> {
         match (views.is_empty(), service.is_empty()) {
             (false, false) => Err(Status::invalid_argument("request feature views or a feature service, not both")),
-            (true, true) => Err(Status::invalid_argument("no feature views were requested; specify feature views or a feature service")),
+            (true, true) => Err(Status::invalid_argument(
+                "no feature views were requested; specify feature views or a feature service",
+            )),
             (true, false) => Ok(Self::of_service(plan, service)?),
             (false, true) => {
                 let mut results = Vec::new();

@@ -81,8 +81,10 @@ impl<'p> CallerRights<'p> {
 
         let roles = self.roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(" or ");
         let scope = self.scope().map(ToString::to_string).unwrap_or_default();
-        Err(self
-            .denial(format_args!("{roles} {} `{name:.200}`, or it does not exist; its grant is for {scope}", kind.name())))
+        Err(self.denial(format_args!(
+            "{roles} {} `{name:.200}`, or it does not exist; its grant is for {scope}",
+            kind.name()
+        )))
     }
 
     pub(super) fn denial(&self, action: impl Display) -> Status {

@@ -92,7 +92,11 @@ impl Sinks for SinkService {
 
         // From format level 3 on, the request is stored, and so survives a change of owner.
         if self.0.sinks.stores_resends() {
-            self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not have been stored"))?;
+            self.0
+                .sinks
+                .store_resend(&sink)
+                .await
+                .map_err(|error| error.context("the request may not have been stored"))?;
             // Any query makes the other nodes read the request.
             self.0.sinks.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await;
             return Ok(Response::new(v1::ResendSinkResponse {}));
@@ -102,9 +106,7 @@ impl Sinks for SinkService {
         let sinks =
             self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }, QuotationPolicy::Hide).await.sinks;
         if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {
-            return Err(Status::unavailable(
-                "some ranges are changing owners and were skipped; run the command again",
-            ));
+            return Err(Status::unavailable("some ranges are changing owners and were skipped; run the command again"));
         }
         Ok(Response::new(v1::ResendSinkResponse {}))
     }

@@ -19,7 +19,9 @@ const NAMED_MAX: usize = 3;
 pub(super) async fn get(node: &Node, rights: &CallerRights<'_>, plan: &Plan) -> v1::GetUsageResponse {
     let mut reply = report(node, rights, plan, plan, UsageSubject::all(plan).collect()).await;
     if !node.usage.is_shared() {
-        reply.warnings.push("until `featuregrid upgrade`, a node tracks only the reads that it has served since it started".to_owned());
+        reply.warnings.push(
+            "until `featuregrid upgrade`, a node tracks only the reads that it has served since it started".to_owned(),
+        );
     }
     reply
 }

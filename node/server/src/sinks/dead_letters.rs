@@ -95,7 +95,9 @@ impl NodeSinks {
             let mut engine = self.engine.lock();
             let is_accepted = engine.submit(clock::monotonic(), sink, records);
             if !is_accepted {
-                return Err(ClassifiedError::unavailable("the sink's buffer is full; try again when the sink is running"));
+                return Err(ClassifiedError::unavailable(
+                    "the sink's buffer is full; try again when the sink is running",
+                ));
             }
             self.receipts.lock().insert(engine.request_receipt(&sink.name), done);
         }

@@ -43,9 +43,8 @@ impl ModelClient {
             }
         };
 
-        let numbers = numbers.ok_or_else(|| {
-            unavailable("the model's response has no numeric output; check `protocol` and `output`")
-        })?;
+        let numbers = numbers
+            .ok_or_else(|| unavailable("the model's response has no numeric output; check `protocol` and `output`"))?;
         let predictions = select(&numbers, batch.records.len(), model.index)?;
         context.health.sampler.sample_model_inputs(&context.services.router.plan(), batch);
         Ok(predictions)

@@ -87,7 +87,11 @@ impl NodeSinks {
             let is_active = self.context.settings.is_enabled && self.stores_resends();
             for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && is_active) {
                 if let Err(error) = self.update_resend(sink, |request| self.advance_resend(sink, request?)).await {
-                    tracing::debug!(sink = sink.name, error = format!("{error:#}"), "cannot check a resend yet, will retry");
+                    tracing::debug!(
+                        sink = sink.name,
+                        error = format!("{error:#}"),
+                        "cannot check a resend yet, will retry"
+                    );
                 }
             }
 

@@ -349,7 +349,9 @@ impl SourceSearch {
         if let StartChoice::Offsets(offsets) = &self.options.start
             && let Some(number) = offsets.keys().find(|number| **number as usize >= needed)
         {
-            return Err(ClassifiedError::invalid(format!("--at names partition {number}, which the source does not have")));
+            return Err(ClassifiedError::invalid(format!(
+                "--at names partition {number}, which the source does not have"
+            )));
         }
         Ok(())
     }

@@ -103,7 +103,8 @@ pub async fn copy_store(
     to: &StoreSettings,
     progress: &CopyProgress,
 ) -> anyhow::Result<CopyReport> {
-    let no_cluster = || format!("{} does not contain a cluster; check the bucket and the prefix, or the folder", from.location);
+    let no_cluster =
+        || format!("{} does not contain a cluster; check the bucket and the prefix, or the folder", from.location);
     ensure!(
         !from.location.overlaps(&to.location),
         "{} and {} overlap; choose a separate prefix or folder for the copy",

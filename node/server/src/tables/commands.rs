@@ -198,7 +198,8 @@ impl NodeTables {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         loaded.map(drop).map_err(|why| {
-            ClassifiedError::refused(why.text_for(policy)).context("the source is refused, and the last good rows are kept")
+            ClassifiedError::refused(why.text_for(policy))
+                .context("the source is refused, and the last good rows are kept")
         })
     }
 

@@ -284,7 +284,11 @@ pub const MEMORY_LIMIT: MetricDescriptor =
 /// The limit that would end a pause.
 pub const MEMORY_NEEDED: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
-    ..gauge("featuregrid_memory_needed_bytes", &[], "The memory limit that the node needs while it is waiting for memory; otherwise 0")
+    ..gauge(
+        "featuregrid_memory_needed_bytes",
+        &[],
+        "The memory limit that the node needs while it is waiting for memory; otherwise 0",
+    )
 };
 /// Entities.
 pub const ACTORS: MetricDescriptor = gauge(
@@ -459,8 +463,11 @@ pub const HISTORY_LAG: MetricDescriptor = gauge(
     "Applied offsets that are not in the event history yet",
 );
 /// Whether a backfill runs. At the *switch*, the backfilled state begins to be served.
-pub const BACKFILL_RUNNING: MetricDescriptor =
-    gauge("featuregrid_backfill_running", &[], "1 from the start of a backfill or an import until the switch to its results");
+pub const BACKFILL_RUNNING: MetricDescriptor = gauge(
+    "featuregrid_backfill_running",
+    &[],
+    "1 from the start of a backfill or an import until the switch to its results",
+);
 /// Progress of the backfill.
 pub const BACKFILL_RECORDS: MetricDescriptor = gauge(
     "featuregrid_backfill_records",
@@ -505,7 +512,11 @@ pub const RECOVERY_RECORDS: MetricDescriptor =
 /// The time to apply the records that `RECOVERY_RECORDS` counts.
 pub const RECOVERY_TIME: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
-    ..gauge("featuregrid_recovery_seconds", &[], "Time from startup until the catch-up records were applied, or until now if the node is still catching up")
+    ..gauge(
+        "featuregrid_recovery_seconds",
+        &[],
+        "Time from startup until the catch-up records were applied, or until now if the node is still catching up",
+    )
 };
 pub const CLOCK_OFFSET: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -539,11 +550,7 @@ pub const SINK_RECORDS: MetricDescriptor = counter(
 );
 pub const SINK_LAG: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
-    ..gauge(
-        "featuregrid_sink_lag_seconds",
-        &["sink"],
-        "How long the log has held events that a sink has not delivered",
-    )
+    ..gauge("featuregrid_sink_lag_seconds", &["sink"], "How long the log has held events that a sink has not delivered")
 };
 pub const SINK_BUFFER: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
@@ -553,8 +560,11 @@ pub const SINK_REQUEST: MetricDescriptor =
     seconds("featuregrid_sink_request_seconds", &["sink"], "Time to deliver one batch of records");
 pub const SINK_RETRIES: MetricDescriptor =
     counter("featuregrid_sink_retries_total", &["sink"], "Failed attempts to call a destination or a model");
-pub const SINK_STOPPED: MetricDescriptor =
-    gauge("featuregrid_sink_stopped", &["sink"], "1 if the most recent attempt to call a destination or a model failed");
+pub const SINK_STOPPED: MetricDescriptor = gauge(
+    "featuregrid_sink_stopped",
+    &["sink"],
+    "1 if the most recent attempt to call a destination or a model failed",
+);
 pub const SINK_HOLDS_INGEST: MetricDescriptor =
     gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while a backlog of events is waiting for a sink");
 pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
@@ -658,8 +668,11 @@ pub const ACCESS: MetricDescriptor = counter(
     &["api", "role", "outcome"],
     "With access.file: calls by port (grpc, feast, metrics), the role that they need (or none), and outcome: allowed, unauthenticated, denied, limited, undecided if an issuer's keys are missing, or unaudited if the audit log cannot be written",
 );
-pub const ACCESS_LIMITED: MetricDescriptor =
-    counter("featuregrid_access_limited_total", &["grant"], "Calls that exceeded the limits of a grant, by the grant's `to`");
+pub const ACCESS_LIMITED: MetricDescriptor = counter(
+    "featuregrid_access_limited_total",
+    &["grant"],
+    "Calls that exceeded the limits of a grant, by the grant's `to`",
+);
 pub const ACCESS_KEYS_AGE: MetricDescriptor = gauge(
     "featuregrid_access_keys_age_seconds",
     &["issuer"],

@@ -92,10 +92,7 @@ impl RecordVisitor for RecordSampler<'_> {
         let source_plan = decoder.source_plan();
         let expects_json = source_plan.format.is_json() || source_plan.files().is_some();
         if record.is_json && !expects_json {
-            bail!(
-                "it is JSON, but the topic of `{}` has another format; use event history files",
-                source_plan.name
-            );
+            bail!("it is JSON, but the topic of `{}` has another format; use event history files", source_plan.name);
         }
 
         // The closure supplies a missing offset. Any number will do, because the offset is replaced below.

@@ -182,8 +182,7 @@ impl<'d> DerivedResolver<'d> {
         let (formula, result_type) = self.check_feature_formula(syntax, errors)?;
 
         if !view.is_joined && !result_type.is_scalar() {
-            let advice =
-                "only a joined view can return a computed list; move it to a joined view, or use size(...), sum(...) or [0]";
+            let advice = "only a joined view can return a computed list; move it to a joined view, or use size(...), sum(...) or [0]";
             return reject(
                 errors,
                 name.at,

@@ -208,12 +208,17 @@ fn resolve_key(
     };
     let resolve_part = |name: &str| {
         let Some((_, formula)) = parts.iter().find(|(part, _)| part.value == name) else {
-            let message = format!("{owner}: {} is missing, but is a join key of {}; add it", quoted(name), quoted(&view.name));
+            let message =
+                format!("{owner}: {} is missing, but is a join key of {}; add it", quoted(name), quoted(&view.name));
             return reject(errors, join.name.at, message);
         };
         if let Some(used) = formula.names().iter().find(|used| !is_available(&used.value)) {
             let advice = "use only request values and results of joins without `key`";
-            return reject(errors, used.at, format!("{owner}: {} is not available here; {advice}", quoted(&used.value)));
+            return reject(
+                errors,
+                used.at,
+                format!("{owner}: {} is not available here; {advice}", quoted(&used.value)),
+            );
         }
         let checked = resolver.check(formula, errors)?;
         let checked = check_key_type(&owner, formula, checked, errors)?;

@@ -63,8 +63,9 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
             };
             refuse(at, &quoted(first.operator.name()), &format!("a changed row cannot be retracted from it; {remedy}"));
         } else if let MeasureType::WideDecimals(scale) = view.measures[first.measure].items() {
-            let why =
-                format!("a changed row cannot be retracted from its totals; write decimal({scale}), which has 18 digits");
+            let why = format!(
+                "a changed row cannot be retracted from its totals; write decimal({scale}), which has 18 digits"
+            );
             refuse(at, &format!("decimal(38, {scale})"), &why);
         } else if first.named.shift == WindowShift::Current {
             refuse(at, "`exclude_current`", &no_times("remove it"));

@@ -163,7 +163,8 @@ fn triggering_view<'p>(
         return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
     };
     if plan.source_of(first).has_row_key() {
-        let why = "reads a source with `row_key`, whose changes do not trigger sinks; list a view of an event source first";
+        let why =
+            "reads a source with `row_key`, whose changes do not trigger sinks; list a view of an event source first";
         return reject(errors, at, format!("{} {why}", quoted(&first.name)));
     }
     Some(first)

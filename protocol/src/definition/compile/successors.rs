@@ -37,7 +37,8 @@ pub(super) fn replaced_ids(
             None => "the cluster does not have; omit the flag to add it".to_owned(),
             Some(source) if source.is_derived() => format!("is derived; replace {}", quoted(source.root_name())),
             Some(source) if source.has_segments() || !draft.is_event_source() => {
-                "is or would become a table, a derived source or one with `row_key`; give it a new name instead".to_owned()
+                "is or would become a table, a derived source or one with `row_key`; give it a new name instead"
+                    .to_owned()
             }
             Some(_) => {
                 roots.extend(served);

@@ -340,7 +340,11 @@ fn resolve_feature(
     let default = match &feature.default {
         None => None,
         Some(word) if !record.fields.is_empty() => {
-            return reject(errors, word.at, "`default`: a list of fields cannot have a default; use coalesce(...) under `derived`");
+            return reject(
+                errors,
+                word.at,
+                "`default`: a list of fields cannot have a default; use coalesce(...) under `derived`",
+            );
         }
         Some(word) => Some(default(word, measure.result_type(*operator, None), errors)?),
     };

@@ -104,8 +104,14 @@ pub(super) const FEATURE: SectionKeys = SectionKeys {
         ("order_by", NOT_SUPPORTED),
         ("avg", "is not an operator; did you mean `mean`?"),
         ("average", "is not an operator; did you mean `mean`?"),
-        ("std", "is not an operator; did you mean `stddev`? The equivalent of the pandas and SQL function is `stddev_sample`"),
-        ("var", "is not an operator; did you mean `variance`? The equivalent of the pandas and SQL function is `variance_sample`"),
+        (
+            "std",
+            "is not an operator; did you mean `stddev`? The equivalent of the pandas and SQL function is `stddev_sample`",
+        ),
+        (
+            "var",
+            "is not an operator; did you mean `variance`? The equivalent of the pandas and SQL function is `variance_sample`",
+        ),
         ("nunique", "is not an operator; did you mean `distinct_count`?"),
         ("count_distinct", "is not an operator; did you mean `distinct_count`?"),
         ("quantile", "is not an operator; did you mean `percentile`, with a `p` from 0 to 100?"),

@@ -36,7 +36,10 @@ fn each_error_has_its_line_and_a_remedy() {
         ("EVENT, redis: { connection: a, entity_types: { user: int64 } }", "write one of user_id"),
         ("EVENT, model: { connection: m, inputs: [kind] }, TO", "lists no field or feature `kind`"),
         ("every: 7s, features: [v], TO", "multiples of 5s"),
-        ("every: 1m, features: [v], TO", "`so_far` has only just started whenever an interval closes; list a rolling window"),
+        (
+            "every: 1m, features: [v], TO",
+            "`so_far` has only just started whenever an interval closes; list a rolling window",
+        ),
         ("every: 1m, wait: 3m, features: [v:amount], TO", "write 150s or less"),
         ("every: 1m, fields: [kind], features: [v:amount], TO", "needs an event"),
         ("every: 1m, becomes: amount > 1, features: [v:amount], TO", "use its current value in `where`"),

@@ -94,7 +94,8 @@ fn no_source_gets_the_id_of_a_backfill() {
         assert!(!partition.is_backfill() && partition.backfill().live() == partition, "{name}");
     }
     assert!(
-        mistakes(&with_sources(&["more"]), Some(&served))[0].contains("at most 256 sources and tables over its lifetime")
+        mistakes(&with_sources(&["more"]), Some(&served))[0]
+            .contains("at most 256 sources and tables over its lifetime")
     );
 }
 

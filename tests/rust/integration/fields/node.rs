@@ -38,8 +38,7 @@ feature_views:
       spend: { sum: total, window: lifetime }
       tenant: { last: tenant, window: lifetime }
 ";
-const REASON: &str =
-    r#"total: "BOI=" is not a valid decimal(2); Debezium's decimals need encoding: base64, and the scale of their column"#;
+const REASON: &str = r#"total: "BOI=" is not a valid decimal(2); Debezium's decimals need encoding: base64, and the scale of their column"#;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct OrdersNode {

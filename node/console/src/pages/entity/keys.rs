@@ -23,7 +23,9 @@ pub(super) async fn section(
     let hint = |why: &str| html! { p.card.empty { (why) " Enter the join keys of an entity to see its values." } };
     let Some(stored) = definitions.view_with_keys(view) else { return hint("A joined view has no events of its own.") };
     let reply = match calls.keys(stored, KEYS).await {
-        Ok(reply) if reply.recent.is_empty() => return hint("The most recent records in the log contain no events for this view."),
+        Ok(reply) if reply.recent.is_empty() => {
+            return hint("The most recent records in the log contain no events for this view.");
+        }
         Ok(reply) => reply,
         Err(error) => return missing_part("Recent keys", &error),
     };

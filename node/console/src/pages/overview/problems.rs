@@ -69,7 +69,10 @@ impl ProblemList {
         }
         if let Some(history) = status.history.filter(|history| history.missing > 0) {
             let offsets = format::count(history.missing);
-            self.add(Warning, format!("The event history is missing {offsets} offsets; raise the retention of the topic"));
+            self.add(
+                Warning,
+                format!("The event history is missing {offsets} offsets; raise the retention of the topic"),
+            );
         }
         if let Some(backfill) = status.backfill.as_ref().filter(|backfill| backfill.state == "failed") {
             self.add(Bad, format!("Backfill {} has failed: {}", backfill.control_index, backfill.failure));

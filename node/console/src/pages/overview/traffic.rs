@@ -33,7 +33,11 @@ fn read_figures(nodes: &[ReadTraffic]) -> Markup {
     let rate = nodes.iter().map(|node| node.count as f64 / node.seconds.max(1.0)).sum();
     let all = sum(|node| node.count);
     let errors = |label, count: u64| {
-        figure(label, format::count(count), format!("{} of all reads", format::percent(count as f64 / all.max(1) as f64)))
+        figure(
+            label,
+            format::count(count),
+            format!("{} of all reads", format::percent(count as f64 / all.max(1) as f64)),
+        )
     };
     html! {
         dl #reads.figures {

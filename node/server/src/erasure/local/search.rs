@@ -180,7 +180,9 @@ impl<'a> LocalSearch<'a> {
         for part in services.objects.snapshot_cache().into_iter().flat_map(|cache| cache.parts()) {
             let RangeSnapshot { head, pages } = RangeSnapshot::decode(&part)?;
             let history = services.plans.history();
-            let plan = history.plan(head.index).context("it contains a snapshot part from another cluster; delete parts.redb")?;
+            let plan = history
+                .plan(head.index)
+                .context("it contains a snapshot part from another cluster; delete parts.redb")?;
             let owners = owners_by_plan.entry(head.index).or_insert_with(|| PageOwners::new(plan, self.keys));
             self.count_pages(CACHE, owners, head.range, pages.iter())?;
         }

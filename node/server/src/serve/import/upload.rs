@@ -64,7 +64,9 @@ async fn without_erased_rows(
     }
     // Finding erased rows needs the description of the columns, which older clients do not send.
     if request.columns.is_empty() {
-        return Err(ClassifiedError::refused("the cluster has erased keys; import with the same release that the cluster runs"));
+        return Err(ClassifiedError::refused(
+            "the cluster has erased keys; import with the same release that the cluster runs",
+        ));
     }
 
     let ImportIndex { tables, .. } = codec::decode(&request.columns).map_err(ClassifiedError::invalid)?;

@@ -34,7 +34,9 @@ pub(super) async fn push(
         return Err(Status::invalid_argument(why));
     }
     if !request.views.is_empty() || !request.service.is_empty() {
-        let why = format!("a row takes effect only once it is loaded; read its features after `featuregrid tables sync {name}`");
+        let why = format!(
+            "a row takes effect only once it is loaded; read its features after `featuregrid tables sync {name}`"
+        );
         return Err(Status::invalid_argument(why));
     }
     if request.delete && (request.key.is_none() || !request.payload.is_empty()) {

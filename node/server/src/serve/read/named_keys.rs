@@ -114,7 +114,10 @@ fn check_columns(request: &BorrowedRequest<'_>) -> Result<(), Status> {
     } else if let Some(v1::KeyColumn { name, values, .. }) =
         request.options.keys.iter().find(|column| column.values.len() != rows)
     {
-        format!("keys: `{name}` has {} values and the first column has {rows}; send the same number for each", values.len())
+        format!(
+            "keys: `{name}` has {} values and the first column has {rows}; send the same number for each",
+            values.len()
+        )
     } else {
         return Ok(());
     };

@@ -143,7 +143,9 @@ impl RedisSink {
         if taken_over.contains(&hash) {
             let obstacle = self.rival.get_or_init(|| ObstacleReporter::new(ObstacleCause::Sink));
             obstacle.report(
-                format!("sink `{sink}`: another cluster, started from a copy of this store, is writing to the same Redis"),
+                format!(
+                    "sink `{sink}`: another cluster, started from a copy of this store, is writing to the same Redis"
+                ),
                 "stop it, and run `featuregrid sinks resend`; to try a backup, use `serve --drill`",
             );
             obstacle.expire_after(RIVAL_LIFETIME);

@@ -96,7 +96,9 @@ fn connect(endpoint: &str) -> anyhow::Result<SpanExporter> {
 async fn probe(endpoint: String, exporter: Arc<anyhow::Result<SpanExporter>>) {
     let obstacle = ObstacleReporter::new(ObstacleCause::TraceCollector);
     let help = match setting("PROTOCOL").filter(|protocol| protocol != "grpc") {
-        Some(protocol) => format!("featuregrid sends spans over gRPC, not {protocol}; specify the collector's gRPC port, usually 4317"),
+        Some(protocol) => format!(
+            "featuregrid sends spans over gRPC, not {protocol}; specify the collector's gRPC port, usually 4317"
+        ),
         None => "start the collector, or correct the variables OTEL_EXPORTER_OTLP_* and restart the node".to_owned(),
     };
     // Credentials in the URL must not reach `status`.

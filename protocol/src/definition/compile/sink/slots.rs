@@ -218,8 +218,7 @@ impl<'p> SlotResolver<'p> {
             && self.sink.interval.is_none()
             && !self.sink.is_cache();
         if is_joined && !may_join {
-            let why =
-                "has a different entity or source from the first view, which `change`, `every` and `redis` do not allow";
+            let why = "has a different entity or source from the first view, which `change`, `every` and `redis` do not allow";
             return reject(errors, at, format!("{} {why}; add a sink for it", quoted(readable.name())));
         }
 

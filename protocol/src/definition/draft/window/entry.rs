@@ -410,7 +410,8 @@ fn series(
 
     let span = span?;
     if span.0.saturating_mul(count) > limits::DURATION_MAX.0 {
-        let message = format!("{what}: {count} windows of {span} are longer than the limit of {}", limits::DURATION_MAX);
+        let message =
+            format!("{what}: {count} windows of {span} are longer than the limit of {}", limits::DURATION_MAX);
         return reject(errors, span_text.at, message);
     }
 

@@ -4,7 +4,6 @@ The Rust client has its tests of these in protocol/src/client.
 """
 
 import contextlib
-import json
 import socket
 import time
 from collections.abc import Iterator
@@ -19,7 +18,7 @@ from clusters import Cluster
 from kafka_topics import Topic, millis
 from one_view import start_node
 from relay import Relay
-from servers import PATIENCE_SECONDS, PUSH, Node, Servers, until
+from servers import PUSH, Node, Servers, until
 
 ALL_LANGUAGES = ("python", *LANGUAGES)
 READ = ["spend"], {"user_id": ["u1"]}
@@ -265,19 +264,31 @@ def test_push_is_not_repeated_if_a_delayed_first_attempt_could_outlast_its_id(se
     node = start_node_with(servers, "event_timestamp: ts\nallowed_lateness: 1h\ndedup_window: 4m")
     client.connect(relay_that_loses_a_reply(servers, node), discover=False)
 
-    assert_retry_is_refused(client, payment(note=MARK), "may still arrive")
+    assert_retry_is_refused(client, payment(note=MARK), "set a `dedup_window` of at least 5m")
 
 
-def test_repeated_push_warns_if_a_lookup_could_give_its_copy_another_key(servers: Servers, package: Any) -> None:
+def start_node_with_lookup(servers: Servers, view_settings: str = "") -> Node:
     derived = "  compared: { from: payments, with: { before: spend }, fields: { earlier: before.count_1h } }\n"
-    view = "  seen: { entity: user, source: compared, features: { n: { sum: earlier, window: 1h } } }\n"
+    features = "features: { n: { sum: earlier, window: 1h } }"
+    view = f"  seen: {{ entity: user, source: compared, {view_settings}{features} }}\n"
     definitions = PUSH.read_text().replace("feature_views:\n", f"{derived}feature_views:\n{view}")
-    node = start_node(servers, definitions).ready()
+    return start_node(servers, definitions).ready()
 
-    relay = relay_that_loses_a_reply(servers, node)
-    with package.Client(relay.address, timeout=PATIENCE_SECONDS, discover=False) as client:
-        assert "looked-up value" not in client.push("payments", json.loads(payment("u2"))).warning
-        assert "looked-up value" in client.push("payments", json.loads(payment(note=MARK))).warning
+
+def test_push_is_repeated_if_a_lookup_only_supplies_a_value(servers: Servers, client: Any) -> None:
+    node = start_node_with_lookup(servers)
+    client.connect(relay_that_loses_a_reply(servers, node), discover=False)
+
+    client.push("payments", payment(note=MARK))
+
+    assert count_of(client) == 1
+
+
+def test_push_is_not_repeated_if_a_lookup_decides_whether_it_counts(servers: Servers, client: Any) -> None:
+    node = start_node_with_lookup(servers, "where: earlier > 3, ")
+    client.connect(relay_that_loses_a_reply(servers, node), discover=False)
+
+    assert_retry_is_refused(client, payment(note=MARK), "uses a lookup")
 
 
 def test_push_is_not_repeated_if_its_id_stands_for_null(servers: Servers, client: Any) -> None:

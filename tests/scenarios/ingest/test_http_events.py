@@ -241,36 +241,112 @@ def test_temporary_failures_are_not_acknowledged(servers: Servers, kafka: Servic
     assert total(node) == 1111
 
 
-@pytest.mark.parametrize(("event_id", "status"), [("event_id: id", 422), ("", 409)])
+@pytest.mark.parametrize(
+    ("event_id", "first_id", "status"),
+    [
+        ("event_id: id", "a", 422),
+        ("event_id: id", None, 409),
+        ("", "a", 409),
+        ("event_id: id\n    dedup_window: 1s", "a", 409),
+    ],
+)
 def test_batch_with_an_event_that_the_topic_refuses_invites_no_blind_retry(
-    servers: Servers, kafka: Service, event_id: str, status: int
+    servers: Servers, kafka: Service, event_id: str, first_id: str | None, status: int
 ) -> None:
     topic = Topic(kafka, name="payments")
     node = start(servers, "--brokers", kafka.address, event_id=event_id)
-    events = [payment(1), payment(10, padding="x" * 2 * MIB)]
+    events = [payment(1, id=first_id), payment(10, padding="x" * 2 * MIB)]
     reply = batch(node, events)
     assert (reply.status_code, reply.json()["outcome"], total(node)) == (status, "unknown", 1)
     assert "max.message.bytes" in reply.text and "retry-after" not in reply.headers
     assert batch(node, events[1:]).status_code == 422
 
-    if event_id:
+    assert ("Do not repeat the request" in reply.text) == (status == 409)
+    if status == 422:
         topic.configure("max.message.bytes", str(4 * MIB))
         until("the batch is acknowledged", lambda: batch(node, events).status_code == 200)
         assert total(node) == 11
 
 
+def test_source_that_reads_the_record_key_is_refused(servers: Servers) -> None:
+    text = PUSH.read_text().replace("user_id: user_id", "user_id: { from: key }")
+    node = servers.node("--definitions", servers.write("definitions.yaml", text), "--http-events").ready()
+    for refused in (firehose(node, [payment()]), batch(node, [payment()])):
+        assert refused.status_code == 400 and "reads the record key" in refused.text
+
+
 @pytest.mark.parametrize(
-    ("old", "new", "advice"),
+    ("settings", "windows"),
     [
-        ("event_timestamp: ts", "event_timestamp: { from: record, path: timestamp }", "set a `dedup_window`"),
-        ("user_id: user_id", "user_id: { from: key }", "reads the record key"),
+        ("event_timestamp: { from: record, path: timestamp }", ("31d", "6h")),
+        ("event_timestamp: ts\n    allowed_lateness: 1h\n    dedup_window: 5m", ("1h", "1h")),
     ],
 )
-def test_source_that_would_miss_redeliveries_is_refused(servers: Servers, old: str, new: str, advice: str) -> None:
-    definitions = servers.write("definitions.yaml", PUSH.read_text().replace(old, new))
-    node = servers.node("--definitions", definitions, "--ranges", 4, "--http-events").ready()
-    for refused in (firehose(node, [payment()]), batch(node, [payment()])):
-        assert refused.status_code == 400 and advice in refused.text
+def test_source_that_forgets_ids_too_soon_is_refused(servers: Servers, settings: str, windows: tuple[str, str]) -> None:
+    text = PUSH.read_text().replace("event_timestamp: ts", settings)
+    node = servers.node("--definitions", servers.write("definitions.yaml", text), "--http-events").ready()
+    for refused, window in zip((pubsub(node, payment()), firehose(node, [payment()])), windows, strict=True):
+        assert refused.status_code == 400 and f"set a `dedup_window` of at least {window}" in refused.text
+    assert batch(node, [payment()]).json()["idempotent"] is False
+
+    advised = text.replace("\n    dedup_window: 5m", "").replace(
+        "event_id: id", f"event_id: id\n    dedup_window: {windows[0]}"
+    )
+    node.command("apply", servers.write("advised.yaml", advised))
+    event = payment(10)
+    assert [pubsub(node, event).status_code, firehose(node, [event]).status_code] == [200, 200]
+    assert batch(node, [event]).json()["idempotent"] is True
+    assert total(node) == 11
+
+
+def with_regions(table: str) -> str:
+    """Adds a view whose join key is looked up in a table. `table` says where its rows come from."""
+    regions = f"""tables:
+  homes: {{ entity: user, {table}, fields: {{ user_id: user_id, region: {{ path: region, type: text }} }} }}
+feature_views:
+  regional: {{ entity: region, source: located, features: {{ n: {{ count: true, window: 1h }} }} }}
+"""
+    located = "  located: { from: payments, every: 200ms, with: { home: homes }, fields: { region: home.region } }\n"
+    text = PUSH.read_text().replace("feature_views:\n", located + regions)
+    return text.replace("sources:\n", "  region: { join_keys: [region] }\nsources:\n")
+
+
+def regional_counts(node: Node) -> list[int | None]:
+    node.digest()
+    return node.online_features(["regional:n"], {"region": ["north", "south"]})[0]
+
+
+def test_redelivery_is_refused_if_a_lookup_could_give_it_another_key(servers: Servers) -> None:
+    node = start(servers)
+    changed = servers.write("changed.yaml", with_regions("kafka: { topic: homes }, format: json"))
+    for done in (featuregrid("validate", changed), node.command("apply", changed)):
+        assert "view `regional` uses a lookup" in done.stderr
+
+    event = payment(ts=millis())
+    for refused in (pubsub(node, event), firehose(node, [event])):
+        assert refused.status_code == 400 and "view `regional` uses a lookup" in refused.text
+
+    # A program is told that it must not repeat its request, and this is why.
+    for region in ("north", "south"):
+        node.command("push", "homes", json.dumps({"user_id": "u1", "region": region}))
+        assert batch(node, [event]).json()["idempotent"] is False
+        node.digest()
+    assert (total(node), regional_counts(node)) == (1, [1, 1])
+
+
+def test_redelivery_counts_once_if_its_key_is_from_an_undated_file_table(servers: Servers) -> None:
+    (exports := servers.path("exports")).mkdir()
+    (exports / "homes.csv").write_text("user_id,region\nu1,north\n")
+    definitions = servers.write("definitions.yaml", with_regions("files: { connection: exports, path: homes.csv }"))
+    env = {"FEATUREGRID_CONNECTIONS__EXPORTS__URL": f"file://{exports}"}
+    node = servers.node("--definitions", definitions, "--http-events", env=env).ready()
+    node.command("tables", "sync", "homes")
+
+    event = payment(ts=millis())
+    assert pubsub(node, event).status_code == 200 and regional_counts(node) == [1, None]
+    (exports / "homes.csv").write_text("user_id,region\nu1,south\n")
+    node.command("tables", "sync", "homes")
+    assert pubsub(node, event).status_code == 200 and regional_counts(node) == [1, None]
 
 
 def test_envelopes_carry_avro_and_an_unknown_schema_is_a_dead_letter(servers: Servers) -> None:

@@ -173,12 +173,7 @@ def test_admitted_record_counts_and_its_repetition_warns_of_a_replay(servers):
 @pytest.mark.parametrize(
     ("old", "new", "form", "advice"),
     [
-        (
-            "timestamp: ts",
-            'timestamp: { path: ts, pattern: "%d.%m.%Y", zone: UTC }',
-            "parquet",
-            "text in that pattern",
-        ),
+        ("timestamp: ts", 'timestamp: { path: ts, pattern: "%d.%m.%Y", zone: UTC }', "parquet", "text in that pattern"),
         ("format: json", "format: { csv: { columns: [id, user_id, amount, ts] } }", "jsonl", "push CSV, Parquet"),
     ],
 )

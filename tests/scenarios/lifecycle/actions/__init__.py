@@ -33,6 +33,7 @@ from .overlaps import (
     Repair,
     RepairCheckouts,
 )
+from .redeliveries import Deliver, RetryPush
 from .restores import Backup, Drill, EmptyFolder, RestoreBackup
 from .sources import AddClicks, EraseVisitor, MoveClicks, RemoveClicks, ReplaceClicks, SendClicks, StopPayments
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
@@ -92,6 +93,7 @@ RESTORE_ACTIONS = (Backup, RestoreBackup, EmptyFolder, Drill)
 BESIDE_RESTORES = (*[OnTime] * 5, *[Late, Replay] * 2, Repeat, Rebuild, Midnight, Restart, Restore, Split)
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest, TrainFromEvents, LogDecision),
+    *(Deliver, RetryPush),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, Restore, LaggingPartition, Split, Evict, KeepHistory, CopyStore, Damage),
     *(Detach, Crash, Panic, Overload),

@@ -10,53 +10,54 @@ node:
   # Range: path of a YAML file, or of a folder of them. Default: not set. Flag: --definitions.
   definitions: ~
 
-  # Values for the variables of the definitions. They win over those of node.vars.
+  # Values for variables in the definitions. These values override those from node.vars.
   # Range: NAME=VALUE, one per line. Default: not set. Flag: --var.
   var: ~
 
-  # Files with values for the variables of the definitions. The last one wins.
+  # Files with values for variables in the definitions. Later files override earlier ones.
   # Range: paths of YAML files, one per line. Default: not set. Flag: --vars.
   vars: ~
 
-  # The definitions stand only for the objects of their owner, so that a start changes nothing of other owners.
+  # Apply the definitions only to their owner's objects, so that starting the node does not change the objects of other owners.
   # Range: true or false. Default: false. Flag: --only.
   only: false
 
-  # The data folder of this node: caches, and everything that has no other place (log without Kafka, objects without store.url,
-  # dead letters without kafka.dead_letters). Created if it is missing; only one process can use it at a time. Required.
+  # The data folder of this node: holds caches, and any data that has no external storage (the log without Kafka, objects without
+  # store.url, dead letters without kafka.dead_letters). Created if it is missing; only one process can use it at a time.
+  # Required.
   # Range: path of a folder. Default: not set. Flag: --data.
   data: ~
 
-  # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. A later value is ignored,
-  # with a warning; `featuregrid ranges split` raises the number.
+  # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. Later changes to this
+  # setting are ignored, with a warning; `featuregrid ranges split` raises the number.
   # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 
-  # Number of shards: the actors that hold this node's ranges and work in parallel. By default four for each core, and never more
-  # than there are ranges. It affects no value, and may differ between nodes and starts.
+  # Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four per core, and never exceeds
+  # the number of ranges. It does not affect feature values, and may differ between nodes and across restarts.
   # Range: 1 to 16384. Default: not set. Flag: --shards.
   shards: ~
 
-  # Memory that the whole process may use; by default that of its container or machine. Queues and caches are sized from it. From
-  # 70 % of it, the node evicts more entities, and at 85 % it pauses ingest. Set it if the node shares a machine.
-  # Range: a size from 256MiB up, for example 16GiB. Unit: bytes, KiB, MiB or GiB. Default: not set. Flag: --memory-limit.
+  # Memory that the whole process may use; by default that of its container or machine. Queues and caches are sized from it. At 70
+  # % of the limit, the node evicts more entities, and at 85 % it pauses ingest. Set it if the node shares a machine.
+  # Range: a size of at least 256MiB, for example 16GiB. Unit: bytes, KiB, MiB or GiB. Default: not set. Flag: --memory-limit.
   memory_limit: ~
 
   # Limit for entity state in memory. When it is reached, the node stops consuming events until there is room; it still answers
   # reads. At 75 % of the limit, the least recently used entities are evicted to disk (node.disk_budget). A record or a read loads
   # them again.
-  # Range: `half` (of node.memory_limit), or a size from 1 up, for example 8GiB. Unit: bytes, KiB, MiB or GiB. Default: half.
-  # Flag: --memory-budget.
+  # Range: `half` (of node.memory_limit), or a size of at least 1 byte, for example 8GiB. Unit: bytes, KiB, MiB or GiB. Default:
+  # half. Flag: --memory-budget.
   memory_budget: half
 
   # Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which save downloads from the
   # bucket after a restart. Both can be rebuilt. If the disk is full, the node stops writing them and keeps entities in memory.
-  # Range: `half` (of what is free there at the start), `off`, or a size from 1 up, for example 50GiB. Unit: bytes, KiB, MiB or
-  # GiB. Default: half. Flag: --disk-budget.
+  # Range: `half` (of the free disk space at startup), `off`, or a size of at least 1 byte, for example 50GiB. Unit: bytes, KiB,
+  # MiB or GiB. Default: half. Flag: --disk-budget.
   disk_budget: half
 
-  # Retention of events in the local log of a node without Kafka, by their log timestamp. An event stays until snapshots, sinks
-  # and the event history have passed it. A pushed row stays until it has been replaced or deleted for this long.
+  # Retention of events in the local log of a node without Kafka, by their log timestamp. An event is always kept until snapshots,
+  # sinks and the event history have processed it. A pushed row is kept for this long after it is replaced or deleted.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --log-keep.
   log_keep: forever
 
@@ -70,8 +71,8 @@ node:
   # Range: true or false. Default: false. Flag: --one-partition-after-the-other.
   one_partition_after_the_other: false
 
-  # Try a backup beside production. The store must be a fresh copy. The node reads the topics, but writes nothing to Kafka or to
-  # any sink, and talks only to other nodes of a drill.
+  # Test a backup alongside production. The store must be a fresh copy. The node reads the topics, but writes nothing to Kafka or
+  # to any sink, and communicates only with other nodes in drill mode.
   # Range: true or false. Default: false. Flag: --drill.
   drill: false
 
@@ -94,19 +95,19 @@ gossip:
   # Range: HOST:PORT, or off. Default: off. Flag: --gossip.
   listen: off
 
-  # Host under which other nodes reach this one. If it is not set: the host of gossip.listen or, where that is 0.0.0.0, the local
-  # address from which the first seed is reached.
+  # Host at which other nodes reach this node. Defaults to the host of gossip.listen or, if that is 0.0.0.0, the local address
+  # that is used to reach the first seed.
   # Range: a host name or an address. Default: not set. Flag: --advertise.
   advertise: ~
 
-  # Nodes to contact first; they tell the addresses of the others. A DNS name that resolves to several nodes is enough, for
-  # example that of a headless service.
+  # Nodes to contact first; they provide the addresses of the other nodes. A DNS name that resolves to several nodes is enough,
+  # for example that of a headless service.
   # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --seeds.
   seeds: ~
 
-  # Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To rotate, set on all nodes OLD,NEW,
-  # then NEW,OLD, then NEW; a file needs no restart. Keys are never printed, and there is no flag, because other users of the
-  # machine could read it.
+  # Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used to decrypt. To rotate keys,
+  # set OLD,NEW on all nodes, then NEW,OLD, then NEW; changes to a key file need no restart. Keys are never printed, and there is
+  # no flag, because other users of the machine could read it.
   # Range: 32 bytes in base64, several separated by commas; or file:PATH. Default: not set.
   keys: ~
 
@@ -119,8 +120,8 @@ gossip:
   # Range: fast or mid. Default: fast. Flag: --gossip-profile.
   profile: fast
 
-  # Number of nodes that hold each range: its owner and the replicas that can take over. It must be equal on all nodes. With fewer
-  # nodes than this, every node holds all ranges.
+  # Number of nodes that hold each range: its owner and the replicas that can take over. It must be the same on all nodes. With
+  # fewer nodes than this, every node holds all ranges.
   # Range: 1 to 7. Default: 2. Flag: --copies.
   copies: 2
 
@@ -134,9 +135,9 @@ store:
   # Range: http://HOST:PORT or https://HOST:PORT. Default: not set. Flag: --store-endpoint.
   endpoint: ~
 
-  # Region of an S3 bucket. If it is not set: AWS_REGION; else us-east-1 if there is an endpoint, or that of the AWS profile or
-  # instance. There is no setting for credentials. They come from the environment, the profile (AWS_PROFILE), the pod's role (web
-  # identity) or the instance role, in this order.
+  # Region of an S3 bucket. Defaults to AWS_REGION; failing that, to us-east-1 if an endpoint is set, or to the region of the AWS
+  # profile or instance. There is no setting for credentials. They come from the environment, the profile (AWS_PROFILE), the pod's
+  # role (web identity) or the instance role, in this order.
   # Range: name of a region. Default: not set. Flag: --store-region.
   region: ~
 
@@ -144,7 +145,7 @@ store:
   # Range: auto, true or false. Default: auto. Flag: --store-path-style.
   path_style: auto
 
-  # Server-side encryption of new objects: default of the bucket, keys of S3 (AES256), or a KMS key (aws:kms).
+  # Server-side encryption of new objects: the bucket's default, S3-managed keys (AES256), or a KMS key (aws:kms).
   # Range: bucket, AES256 or aws:kms. Default: bucket. Flag: --store-sse.
   sse: bucket
 
@@ -152,8 +153,8 @@ store:
   # Range: id, alias or ARN of a key. Default: not set. Flag: --store-kms-key.
   kms_key: ~
 
-  # Whether requests to buckets, and for their credentials, go through an HTTP proxy. env: as HTTPS_PROXY, HTTP_PROXY and NO_PROXY
-  # say. Name the cloud's metadata service in NO_PROXY.
+  # Whether requests to buckets, and for their credentials, go through an HTTP proxy. With env, the node follows HTTPS_PROXY,
+  # HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.
   # Range: off or env. Default: off. Flag: --store-proxy.
   proxy: off
 
@@ -162,13 +163,13 @@ store:
   # Range: 1s to 1h. Default: 60s. Flag: --snapshot-interval.
   snapshot_interval: 60s
 
-  # Age from which the replaced parts of snapshots are deleted. An erasure is complete only after that. Nodes look for such parts
-  # and for other old objects every 10 minutes, or at this interval if it is shorter.
+  # Age at which replaced snapshot parts are deleted. An erasure is not complete until then. Nodes look for such parts and for
+  # other old objects every 10 minutes, or at this interval if it is shorter.
   # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
   garbage_age: 1h
 
   # Price list for the cost of requests to S3 in `featuregrid status`.
-  # Range: us-east-1 (S3 Standard there) or off. Default: us-east-1. Flag: --store-prices.
+  # Range: us-east-1 (S3 Standard in that region) or off. Default: us-east-1. Flag: --store-prices.
   prices: us-east-1
 
 history:
@@ -177,34 +178,34 @@ history:
   # Range: 1s to 1h, or off. Default: 5m. Flag: --history-every.
   every: 5m
 
-  # Retention of these files, by the day in their path.
+  # Retention of event history files, based on the date in their path.
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --history-keep.
   keep: forever
 
-  # Time after the end of a day at which the files of each partition for that day are merged. While that happens, other tools can
-  # briefly see a row twice. Has no effect if history.every is off.
+  # How long after the end of a day each partition's files for that day are merged. During the merge, other tools can briefly see
+  # a row twice. Has no effect if history.every is off.
   # Range: 1h to 36500d, or off. Default: off. Flag: --history-compact-after.
   compact_after: off
 
 backfill:
-  # Records per second that this node reads for a backfill or an import. If it is not set, a backfill uses the processor time that
-  # reads and live ingest leave.
+  # Records per second that this node reads for a backfill or an import. If it is not set, a backfill uses the CPU time left over
+  # from reads and live ingest.
   # Range: 1 to 1000000000. Default: not set. Flag: --backfill-rate.
   rate: ~
 
-  # The first pause between two repairs of a derived source, which replace its approximate lookups. It doubles up to 6h while new
-  # ones appear. With off, their flags stay until `apply --refill`.
+  # Initial delay between repairs of a derived source. A repair replaces approximate lookups. The delay doubles, up to 6h, while
+  # new approximate lookups keep appearing. With off, their flags remain until you run `apply --refill`.
   # Range: 1s to 6h, or off. Default: 1m. Flag: --backfill-repair.
   repair: 1m
 
-  # The average number of repairs that the cluster may run in a day. Up to 8 are saved up. A long repair uses one for every 15
-  # minutes.
+  # Average number of repairs that the cluster may run per day. Up to 8 unused repairs can accumulate. A long repair counts as one
+  # repair for every 15 minutes that it runs.
   # Range: 1 to 1000000. Default: 4. Flag: --repairs-per-day.
   repairs_per_day: 4
 
 serve:
-  # Address of the gRPC API, which the command line uses, too.
-  # Range: HOST:PORT; port 0 takes a free one. Default: 127.0.0.1:7450. Flag: --listen.
+  # Address of the gRPC API, which the command line also uses.
+  # Range: HOST:PORT; port 0 selects a free port. Default: 127.0.0.1:7450. Flag: --listen.
   listen: 127.0.0.1:7450
 
   # Address of Feast's HTTP API (`online_store: {type: remote}`). If the default address is in use, the node logs a warning and
@@ -212,22 +213,23 @@ serve:
   # Range: HOST:PORT, or off. Default: 127.0.0.1:6566. Flag: --feast.
   feast: 127.0.0.1:6566
 
-  # Accept events at POST /events/SOURCE on the port of serve.feast, also from Pub/Sub and Amazon Data Firehose. Without access
-  # control, everybody who reaches that port can then push.
+  # Accept events at POST /events/SOURCE on the port of serve.feast, including from Pub/Sub and Amazon Data Firehose. Without
+  # access control, anyone who can reach that port can then push.
   # Range: true or false. Default: false. Flag: --http-events.
   http_events: false
 
-  # Address of /metrics for Prometheus and of the probes /livez and /readyz. An address in use is handled as for serve.feast.
+  # Address of /metrics for Prometheus and of the probes /livez and /readyz. An address that is already in use is handled as for
+  # serve.feast.
   # Range: HOST:PORT, or off. Default: 127.0.0.1:9464. Flag: --metrics.
   metrics: 127.0.0.1:9464
 
-  # How many reads may run or wait on this node. It refuses further ones at once, and their clients try another node. A large
-  # request counts as several.
+  # Maximum number of running or queued reads on this node. Further reads are refused immediately, and their clients try another
+  # node. A large request counts as several reads.
   # Range: 1 to 65536. Default: 4096. Flag: --max-reads.
   max_reads: 4096
 
-  # After a start without brokers or without one source, how old the state may be that answers reads without `max_staleness`.
-  # Without brokers, the node is ready while its state is within this limit.
+  # Maximum age of the state that is used for reads without `max_staleness`, after the node starts with the brokers or a source
+  # unavailable. Without brokers, the node is ready as long as its state is within this limit.
   # Range: 1s to 36500d, or off. Default: off. Flag: --outage-staleness.
   outage_staleness: off
 
@@ -257,21 +259,22 @@ tls:
   clients: required
 
 access:
-  # File with the issuers, API tokens and grants that decide who may do what on the ports for clients. It is read again each
-  # second. Without it, every caller may do everything.
+  # File with the issuers, API tokens and grants that control access to the client ports. The file is reloaded every second.
+  # Without it, every caller has full access.
   # Range: path of a YAML file. Default: not set. Flag: --access.
   file: ~
 
-  # Where the node records refusals, and the calls that need the role define, operate or erase. If it cannot write the file, it
-  # refuses those calls. You can rename the file at any time.
+  # Where the node records refused calls, and calls that require the define, operate or erase role. If the node cannot write the
+  # file, it refuses the calls that require these roles. You can rename the file at any time.
   # Range: log, off, or the path of a file; needs access.file. Default: log. Flag: --access-audit.
   audit: log
 
-  # Accept credentials without TLS on other addresses than loopback. For a node behind a proxy that ends TLS.
+  # Accept credentials without TLS on non-loopback addresses. Use this for a node behind a proxy that terminates TLS.
   # Range: true or false. Default: false. Flag: --access-insecure.
   insecure: false
 
-  # Folder with the files token and ca.crt, with which the node fetches the keys of an issuer that has `kubernetes: true`.
+  # Folder that contains the files token and ca.crt, which the node uses to fetch the keys of an issuer that has `kubernetes:
+  # true`.
   # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount. Flag: --access-service-account.
   service_account: /var/run/secrets/kubernetes.io/serviceaccount
 
@@ -281,12 +284,13 @@ access:
   token: ~
 
 console:
-  # Address of the web console. With tls.ca it is off, unless you set it. An address in use is handled as for serve.feast.
+  # Address of the web console. If tls.ca is set, the console is off unless you set this address. An address that is already in
+  # use is handled as for serve.feast.
   # Range: HOST:PORT, or off. Default: 127.0.0.1:7480. Flag: --console.
   listen: 127.0.0.1:7480
 
-  # Roles whose calls the console makes. Without operate, it shows no key of an entity and no record. auto is all three on
-  # loopback, and otherwise read.
+  # Roles that the console may use. Without operate, the console shows no entity keys or records. auto means all three roles on a
+  # loopback address, and only read otherwise.
   # Range: auto, or some of read, define and operate, separated by commas. Default: auto. Flag: --console-roles.
   roles: auto
 
@@ -295,19 +299,20 @@ console:
   hosts: ~
 
 health:
-  # Served rows of each view that a node samples for feature health.
+  # Rate at which a node samples the served rows of each view for feature health.
   # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
   sample: 100/s
 
-  # The values of a push that your models score, and that count for feature health: those before its event, or those after it.
+  # Which values of a push your models score, and feature health therefore samples: those from before the pushed event, or those
+  # from after it.
   # Range: before or after. Default: before. Flag: --health-push.
   push: before
 
-  # Interval at which a node stores the profiles of what it has served, and reads those of the others.
+  # Interval at which a node stores the profiles of what it has served, and reads the profiles of the other nodes.
   # Range: 1s to 1h. Default: 5m. Flag: --health-every.
   every: 5m
 
-  # Retention of these profiles.
+  # Retention of the feature health profiles.
   # Range: 1d to 36500d. Default: 14d. Flag: --health-keep.
   keep: 14d
 
@@ -317,7 +322,8 @@ health:
 
 schema_registry:
   # Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in /apis/ccompat/v7.
-  # All nodes of a cluster must use the same registry. Its first answer for an id is stored in the object store and never changes.
+  # All nodes of a cluster must use the same registry. The first schema that the registry returns for an id is stored in the
+  # object store and never changes.
   # Range: an http:// or https:// URL without a password. Default: not set. Flag: --schema-registry.
   url: ~
 
@@ -337,7 +343,7 @@ schema_registry:
   # Range: http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Default: not set.
   proxy: ~
 
-  # Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.
+  # Certificates of the CAs that sign the registry's certificate. If it is not set, the system's CA certificates are used.
   # Range: path of a PEM file. Default: not set. Flag: --schema-registry-ca.
   ca: ~
 
@@ -346,7 +352,7 @@ kafka:
   # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --brokers.
   brokers: ~
 
-  # Settings of librdkafka under their own names, for consumers and producers. Secrets are never printed. File, environment and
+  # librdkafka settings under their original names, for consumers and producers. Secrets are never printed. File, environment and
   # flags are merged setting by setting, so a password can come from FEATUREGRID_KAFKA__SETTINGS and the rest from the file.
   # sasl.password and sasl.oauthbearer.client.secret may be file:PATH, which is read again each second.
   # Range: a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line. Default: not set. Flag: --kafka-setting.
@@ -362,11 +368,11 @@ kafka:
   group: auto
 
 sinks:
-  # Memory per sink for records that wait for a model or a destination. Further events wait in the log.
+  # Memory per sink for records that are waiting for a model or a destination. Further events wait in the log.
   # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB. Flag: --sink-buffer.
   buffer: 64MiB
 
-  # Retention of the Parquet files that sinks write to the object store, by the day in their path.
+  # Retention of the Parquet files that sinks write to the object store, based on the date in their path.
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-files.
   keep_files: forever
 
@@ -379,11 +385,11 @@ sinks:
 # connections:
 #   NAME:
 #     url: ~       # http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT; for tables, s3://, gs://, az:// or file://.
-#     user: ~      # For HTTP basic authentication, or for Redis.
-#     password: ~  # That of the user, or file:PATH.
+#     user: ~      # User name for HTTP basic authentication or for Redis.
+#     password: ~  # The user's password, or file:PATH.
 #     token: ~     # For HTTP and gRPC: a bearer token, or file:PATH.
-#     ca: ~        # PEM file with the authorities to trust, instead of those of the system.
+#     ca: ~        # PEM file with the CA certificates to trust instead of the system's.
 #     proxy: ~     # For HTTP and gRPC: a proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT.
 #     headers: ~   # For HTTP and gRPC: headers of every request as NAME=VALUE, one per line. A value, or all lines, may be file:PATH.
-#     cluster: ~   # Whether the URL is that of a Redis cluster.
-#     settings: ~  # For Kafka: settings of librdkafka as NAME=VALUE, one per line.
+#     cluster: ~   # Whether the URL points to a Redis cluster.
+#     settings: ~  # For Kafka: librdkafka settings as NAME=VALUE, one per line.

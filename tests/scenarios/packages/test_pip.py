@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from quick_start import check_quick_start
+from quick_start import check_python_example, check_quick_start
 from servers import PUSH, ROOT, featuregrid, run
 
 FIRST_VALUE = """
@@ -49,6 +49,7 @@ def check_first_steps(servers, scripts, uv):
         "nbclient",
         "ipykernel",
     )
+    check_python_example(servers, scripts / "python")
     run(scripts / "jupyter", "execute", shutil.copy(ROOT / "protocol/python/tour.ipynb", servers.folder))
 
 

@@ -11,6 +11,7 @@ import pytest
 from first_payments import definitions, payments, save
 from manual_pages import section
 from python_package import environment
+from quick_start import check_python_example
 from servers import ROOT, Servers, free_address, json_lines, run
 
 PYTHON_LINES = """
@@ -72,6 +73,10 @@ def test_four_commands_and_the_python_lines_run_in_an_empty_folder(servers, prog
     warnings = [line for line in done.stderr.splitlines() if "warning" in line.lower()]
     assert "of records" in done.stderr and all(any(it in line for it in due) for line in warnings), warnings
     assert [line for line in json_lines((folder / "node.log").read_text()) if line["level"] != "INFO"] == []
+
+
+def test_python_example_of_the_readme_runs_with_the_wheel(servers, programs):
+    check_python_example(servers, programs / "python")
 
 
 def test_mypy_accepts_the_definitions_of_the_notebook_and_refuses_a_misspelt_key(servers, programs):

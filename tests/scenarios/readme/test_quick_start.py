@@ -2,10 +2,13 @@
 
 import os
 import re
+import sys
+from pathlib import Path
 
 import pytest
 
-from quick_start import README, blocks, check_quick_start
+from python_package import import_package
+from quick_start import README, blocks, check_python_example, check_quick_start
 from servers import PROGRAM, PUSH, ROOT, featuregrid, run
 
 
@@ -22,11 +25,9 @@ def test_own_features_without_kafka_print_what_the_readme_shows(servers):
 
 
 @pytest.mark.quick
-def test_init_prints_what_the_readme_shows(servers):
-    command, shown, _ = blocks("console")[0].splitlines()
-    (servers.folder / "docs").symlink_to(ROOT / "docs")
-    assert featuregrid(*command.split()[2:], cwd=servers.folder).stdout.splitlines()[0] == shown
-    featuregrid("validate", servers.folder / "definitions.yaml")
+def test_python_example_prints_what_the_readme_shows(servers):
+    packages = Path(import_package().__file__).parents[1]
+    check_python_example(servers, sys.executable, PYTHONPATH=str(packages), FEATUREGRID_PROGRAM=PROGRAM)
 
 
 def check_demo(servers, clone):

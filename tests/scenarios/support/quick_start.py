@@ -29,3 +29,11 @@ def check_quick_start(servers, programs):
     script = f"trap 'kill %1; wait' EXIT\n{commands}"
     done = run("bash", "-euc", script, cwd=servers.folder, env={"PATH": f"{programs}:{os.environ['PATH']}"})
     assert plain(done.stdout) == plain(blocks("text")[0])
+
+
+def check_python_example(servers, python, **env):
+    """The comment in its last line is its output. Without `env`, `python` must have the package and the program."""
+    (code,) = blocks("python")
+    os.environ.pop("FEATUREGRID_PROGRAM", None)
+    done = run(python, "-c", code, cwd=servers.folder, env=env)
+    assert (done.stdout, done.stderr) == (code.rsplit("# ", 1)[1], "")

@@ -66,9 +66,26 @@ jobs:
       # Network namespaces need root.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/test --full ${{ matrix.stages }}
 
+  endurance:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the run begins with the last release
+          persist-credentials: false
+      - run: .ci/setup build kafka s3 scenarios
+      - run: tests/endurance/run
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: endurance
+          path: target/endurance
+
   release:
     if: github.ref_type == 'tag'
-    needs: [test, full]
+    needs: [test, full, endurance]
     runs-on: ubuntu-24.04
     environment: release
     permissions:

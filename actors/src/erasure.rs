@@ -14,4 +14,7 @@ mod warnings;
 pub use self::keys::{CheckedKeys, ErasureKeyError};
 pub use self::pacing::{ErasureRetries, poll_pause};
 pub use self::state::{ErasureMember, ErasureState, passed_by_parts};
-pub use self::warnings::{before_image_warnings, copy_warnings, lost_key_warning, shared_record_warnings};
+pub use self::warnings::{
+    before_image_warnings, copy_warnings, delayed_event_warnings, earlier_erasure_warning, lost_key_warning,
+    shared_record_warnings,
+};

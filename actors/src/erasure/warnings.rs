@@ -70,6 +70,62 @@ pub fn copy_warnings(plan: &Plan, erasure: &Erasure, join_keys: &BTreeSet<String
     warnings
 }
 
+/// One warning for each source in which an erasure of these join keys also drops events that arrive after it. Nothing
+/// reports those events when they arrive, because that would reveal the activity of an erased key.
+#[must_use]
+pub fn delayed_event_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for source in plan.sources.iter().filter(|source| source.has_any_key(join_keys) && !source.has_ended()) {
+        if source.event_id.is_some() && !source.is_derived() && source.level >= FormatLevel::ERASED_COPIES {
+            warnings.push(format!(
+                "source `{}` has an `event_id`, so events of these keys that arrive later but are dated before the erasure may be dropped as copies, without further notice",
+                source.name
+            ));
+        }
+    }
+    warnings
+}
+
+/// For a cluster at format level 5, names the erasures from before the upgrade that may have left data and were not
+/// repeated.
+#[must_use]
+pub fn earlier_erasure_warning(plan: &Plan) -> Option<String> {
+    let has_redis = plan.sinks.iter().any(|sink| sink.is_cache());
+    let erasures = plan.erasures.all();
+    let mut indexes = Vec::new();
+    // Exactly the erasures that were made at level 5 or later cover Redis.
+    for earlier in erasures.iter().filter(|erasure| !erasure.reach.covers_redis) {
+        let join_keys = &earlier.request.join_keys;
+        let may_have_left_data =
+            has_redis || plan.sources.iter().any(|source| source.has_any_key(join_keys) && needs_level_5(source));
+        if may_have_left_data && !is_repeated(plan, earlier) {
+            indexes.push(earlier.index.0.to_string());
+        }
+    }
+    if indexes.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "erasures from before format level 5 (control index {}) do not cover old rows in changes, resent events or values in Redis; erase their keys again, which also removes the events that have arrived for them since",
+        indexes.join(", ")
+    ))
+}
+
+/// Whether the source can have old rows or resent events, which an erasure covers only from level 5 on.
+fn needs_level_5(source: &SourcePlan) -> bool {
+    source.files().is_none() && !source.is_purged() && (source.event_id.is_some() || !source.before_images().is_empty())
+}
+
+/// Whether all keys of `earlier` were erased again at level 5. False in the plan of a client, which has no digests.
+fn is_repeated(plan: &Plan, earlier: &Erasure) -> bool {
+    let digests = &earlier.request.digests;
+    let erasures = plan.erasures.all();
+    !digests.is_empty()
+        && digests.iter().all(|digest| {
+            erasures.iter().any(|later| later.reach.covers_redis && later.request.digests.binary_search(digest).is_ok())
+        })
+}
+
 /// Why a record with this key may also contain events of other entities, or `None` if it cannot.
 fn why_shared(source: &SourcePlan, key: &NamedKey) -> Option<String> {
     let name = &key.join_key;

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use featuregrid_actors::erasure::earlier_erasure_warning;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{remark, say};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -61,6 +62,7 @@ pub(super) async fn run(arguments: UpgradeArguments) -> anyhow::Result<ExitCode>
                 print_warnings(&await_flags(&address, &served.plan, wait).await);
                 print_warnings(&refill_warnings(&served.plan));
                 print_warnings(&zone_warnings(&served.plan));
+                print_warnings(&Vec::from_iter(earlier_erasure_warning(&served.plan)));
             }
             Err(_) => remark!(
                 "warning: the topics of tables may not be checked for lost records yet; see `featuregrid tables`"

@@ -93,10 +93,32 @@ def test_old_row_that_stays_fails_the_verification_and_the_advice_removes_it(ser
     if is_read:
         shop.apply(ORDERS)
     else:
-        shop.node.command("upgrade")
+        advice = "from before format level 5"
+        assert advice not in str(shop.status()["warnings"])
+        assert advice in shop.node.command("upgrade").stderr
+        shop.erase("u2")
+        assert advice in str(shop.status()["warnings"])
     shop.erase(person)
+    assert "format level" not in str(shop.status()["warnings"])
     shop.assert_nothing_stored(person)
     assert shop.of_users("bought", "u1") == [1]
+
+
+def test_old_row_that_only_a_lookup_links_to_the_key_is_a_mention(servers):
+    logins = LOGINS.replace("earlier: seen", "earlier: { view: seen, key: { user_id: friend } }")
+    shop = ErasureShop(servers, merged(ORDERS, logins, "sources: { logins: { fields: { friend: after.friend } } }"))
+    person = new_key()
+    record = change("u1", "u1")
+    record["before"]["friend"], record["after"]["friend"] = person, "u2"
+    shop.send("logins", [record])
+    shop.await_stored(person, "source=logins")
+
+    shop.erase(person)
+    shop.await_completion()
+    findings = shop.verify(person)
+    assert not findings["found"] and "source=logins" in str(findings["mentions"])
+    shop.rebuild("seen,again")
+    assert shop.of_users("seen", "u1") == shop.of_users("again", "u1") == [1]
 
 
 def test_topics_of_each_format_bring_no_old_row_back(servers, kafka):

@@ -92,7 +92,8 @@ def test_repeated_copy_of_an_erased_event_stays_erased_after_a_rebuild(servers):
     person = new_key()
     original = event(person, 1) | {"id": new_key()}
     shop.pay(original)
-    shop.erase(person)
+    [warning] = [it for it in shop.erase(person)["warnings"] if "dropped as copies" in it]
+    assert "`payments`" in warning and person not in warning
     shop.pay(original, event(person, 20) | {"id": "new"})
     assert shop.of_users("spend", person) == [20] and shop.of_merchants("sales")[0] == 21
     shop.rebuild("spend,sales")

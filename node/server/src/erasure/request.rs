@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::erasure::{before_image_warnings, copy_warnings, shared_record_warnings};
+use featuregrid_actors::erasure::{
+    before_image_warnings, copy_warnings, delayed_event_warnings, shared_record_warnings,
+};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::erasure::ErasureKey;
@@ -65,6 +67,7 @@ impl ErasureService {
                 ErasedLogs::now(&self.services)?.warnings(&plan, &join_keys),
                 shared_record_warnings(&plan, &join_keys),
                 before_image_warnings(&plan, &join_keys),
+                delayed_event_warnings(&plan, &join_keys),
                 unplaced.erasure_warnings(&join_keys),
                 self.former_key_warnings(&plan, &join_keys),
             ]

@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::erasure::{ErasureMember, ErasureState, lost_key_warning};
+use featuregrid_actors::erasure::{ErasureMember, ErasureState, earlier_erasure_warning, lost_key_warning};
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::erasure::Erasure;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::shared::SharedList;
 use featuregrid_protocol::wire::v1;
@@ -32,6 +33,9 @@ impl ErasureService {
         let join_keys = plan.sources.erasable_keys().into_iter().map(String::from).collect();
         let mut warnings = self.tables.erasure_warnings().await;
         warnings.extend(plan.erasure_rules().lost_join_keys().into_iter().map(lost_key_warning));
+        if self.services.plans.format_level() >= FormatLevel::ERASED_IN_REDIS {
+            warnings.extend(earlier_erasure_warning(&plan));
+        }
         Ok(v1::GetErasuresResponse {
             complete: erasures.iter().all(|status| status.complete),
             erasures,

@@ -116,6 +116,7 @@ def test_nothing_brings_back_the_events_that_the_topic_still_has(shop):
     assert any(person.encode() in it.value() for it in shop.topics["payments"].records())
     # First, so that the dead letters may still be in the files.
     assert sum(node.json("dlq", "replay")[0]["replayed"] for node in shop.nodes) > 0
+    assert "only this node's dead letters" in shop.node.command("dlq", "replay", "--dry-run").stderr
     shop.catch_up()
     shop.assert_not_found(person)
     others = shop.of_others()

@@ -56,6 +56,7 @@ def test_concurrent_replays_at_all_nodes_append_each_record_once(servers, kafka)
     )
     with concurrent.futures.ThreadPoolExecutor(6) as pool:
         assert sum(pool.map(replay, [*nodes, *nodes])) == len(USERS)
+    assert "only this node's" not in nodes[0].command("dlq", "replay", "--dry-run").stderr
     assert sum(shop.payments.ends()) == 3 * len(USERS)
     await_count(nodes[1], "paid", 2)
 

@@ -161,10 +161,15 @@ pub(super) fn replay(
     Ok(reply)
 }
 
+/// Whether other nodes may have dead letters that this node cannot see.
+fn has_only_own_dead_letters(node: &Node) -> bool {
+    node.dead_letter_topic.is_none() && node.cluster_members.is_some()
+}
+
 /// The offsets from which marks are needed: those of the `oldest` dead letters, and those of the records that the log
 /// still has, which may be rejected again. `None` if other nodes have dead letters in their own files.
 fn needed_marks(node: &Node, oldest: &BTreeMap<PartitionId, Offset>) -> Option<OffsetVector> {
-    if node.dead_letter_topic.is_none() && node.cluster_members.is_some() {
+    if has_only_own_dead_letters(node) {
         return None;
     }
     let mut needed_from = OffsetVector::default();
@@ -290,6 +295,9 @@ impl DeadLetterReplay<'_> {
         let unknown = (unknown > 0).then(|| format!(
             "{unknown} records were skipped, because the topic no longer shows whether they were replayed before a restore or an interruption; to replay one anyway, select it with --partition and --offset"
         ));
-        [twice, copies, left_out, erased, unread, claimed, unknown].into_iter().flatten().collect()
+        let elsewhere = has_only_own_dead_letters(self.node).then(|| {
+            "only this node's dead letters are included, because `kafka.dead_letters` is not set; repeat the command with the --address of each other node".to_owned()
+        });
+        [twice, copies, left_out, erased, unread, claimed, unknown, elsewhere].into_iter().flatten().collect()
     }
 }

@@ -10,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+use crate::secrets::is_known_path;
 use crate::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use crate::text_file;
 
@@ -88,6 +89,10 @@ impl<T: Send + Sync + 'static> ReloadedValue<T> {
         let Some(name) = setting.strip_prefix(FILE_PREFIX).map(str::to_owned) else {
             return parse(setting).map(Self::fixed);
         };
+        ensure!(
+            is_known_path(Path::new(&name)),
+            "cannot find the file after `file:`; its path is not shown, because it may be the secret itself"
+        );
         Self::watch(&PathBuf::from(&name), SECRET_MESSAGES, move |text| {
             let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
             ensure!(!text.is_empty(), "{name}: the file is empty");
@@ -195,6 +200,14 @@ mod tests {
         while !condition() {
             assert!(start.elapsed() < Duration::from_secs(120));
             std::thread::park_timeout(Duration::from_millis(20));
+        }
+    }
+
+    #[test]
+    fn secret_that_only_looks_like_a_path_is_not_quoted() {
+        for setting in ["file:swordfish", "file:swordfish.txt", "file:/swordfish", "file:/swordfish/a"] {
+            let error = format!("{:#}", ReloadedValue::line(setting).unwrap_err());
+            assert!(error.contains("cannot find the file") && !error.contains("swordfish"), "{error}");
         }
     }
 

@@ -54,6 +54,13 @@ pub fn is_printable_path(path: &Path) -> bool {
     path.exists() || (looks_like_path && !may_contain_secret(&text))
 }
 
+/// Whether an error may quote the path of a secret's file. A secret can look like a path, as `hunter.2` and `/9j4AAQ`
+/// do, so a missing file is quoted only if the path names an existing folder other than the root.
+#[must_use]
+pub fn is_known_path(path: &Path) -> bool {
+    path.exists() || path.parent().is_some_and(|folder| folder.parent().is_some() && folder.is_dir())
+}
+
 /// Cuts `name` at the first character that no setting's name has, because the rest may be the setting's value.
 #[must_use]
 pub fn printable_name(name: &str) -> String {

@@ -278,8 +278,8 @@ async fn listen_for_peers(
     faults: Option<&Arc<NodeFaults>>,
 ) -> anyhow::Result<Option<Arc<ClusterMembers>>> {
     let Some(grid) = &config.grid else { return Ok(None) };
-    let mut keyring = grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
-    keyring = keyring.for_use(config.store_use);
+    let loaded = grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load);
+    let mut keyring = loaded.context("gossip.keys")?.for_use(config.store_use);
     // A chaos run simulates network faults by dropping messages between nodes.
     if let Some(faults) = faults.cloned() {
         keyring = keyring.with_loss(faults);

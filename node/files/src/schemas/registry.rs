@@ -13,7 +13,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use featuregrid_actors::schemas::RegistryAnswer;
 use featuregrid_base::http_client::{HttpClient, HttpProxy};
-use featuregrid_base::secrets::is_printable_path;
+use featuregrid_base::secrets::is_known_path;
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaId, SchemaKind, SchemaSubject};
 use hyper::header::AUTHORIZATION;
@@ -272,7 +272,7 @@ impl RegistryClient {
     fn authorization(&self) -> anyhow::Result<Option<String>> {
         let secret = |setting: &str, file: &Path| {
             ensure!(
-                is_printable_path(file),
+                is_known_path(file),
                 "schema_registry.{setting}: there is no such file; write a path, not the secret"
             );
             let text = featuregrid_base::text_file::read(file).with_context(|| format!("schema_registry.{setting}"))?;

@@ -259,6 +259,28 @@ def test_upgrade_flags_nothing_in_a_topic_that_was_followed(shop):
     assert train(shop, "prices", [{"item": "tea", "as_of": paid}])[0] == [(2, [])]
 
 
+@pytest.mark.parametrize("is_trimmed", [False, True], ids=["whole", "trimmed"])
+def test_upgrade_tells_transaction_markers_from_lost_records(shop, is_trimmed):
+    producer = Producer(shop.prices.client | {"transactional.id": shop.prices.name})
+    producer.init_transactions()
+    for item, value, is_committed in [("tea", 1, True), ("tea", 99, False), ("cup", 2, True)]:
+        producer.begin_transaction()
+        producer.produce(shop.prices.name, **price(item, value))
+        producer.flush()
+        producer.commit_transaction() if is_committed else producer.abort_transaction()
+    until("the markers are written", lambda: shop.prices.ends() == [6])
+    if is_trimmed:
+        lose_first_records(shop.prices, 0, 1)
+    node = shop.start(PRICES, looking_up("prices", "price"), level=4)
+    shop.sync("prices")
+    shop.payments.produce([payment(now())])
+    shop.found()
+
+    assert ("--complete" in node.command("upgrade").stderr) == is_trimmed
+    assert shop.read("prices", "item=tea") == ((None, PARTIAL) if is_trimmed else (1, []))
+    assert shop.refilled()[1] == (["inexact_input"] if is_trimmed else [])
+
+
 def test_row_that_a_comparison_deletes_after_a_loss_keeps_its_flag(shop):
     shop.prices.produce([price("tea", 1)])
     node = shop.start(PRICES)

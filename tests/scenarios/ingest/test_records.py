@@ -4,7 +4,7 @@ import json
 import time
 
 from forms import sizes
-from kafka_topics import Topic, origins
+from kafka_topics import Topic, origins, payment
 from servers import FRAUD, ROOT, featuregrid, peer, result_of, run, until
 
 PREFIX = ROOT / "tests/data/definitions/prefix.yaml"
@@ -85,3 +85,11 @@ def test_comparison_with_the_reference_finds_a_mutation():
         "demo", "fraud", "--events", 20_000, "--seed", 7, "--verify", "--plant", "tail_off_by_one", check=False
     )
     assert done.returncode != 0 and "view key feature as_of want got" in done.stdout
+
+
+def test_digest_that_times_out_stops_its_node_and_reports_only_the_timeout(servers, kafka):
+    topic = Topic(kafka, 4)
+    topic.produce(payment(f"u{number}") for number in range(100_000))
+    done = featuregrid("state", "digest", *topic.flags(servers), "--wait", "1ms", check=False)
+    assert done.returncode == 1 and "panicked" not in done.stderr, done.stderr
+    assert done.stderr.splitlines()[-1].endswith("the log was not read to its end: timeout"), done.stderr

@@ -137,7 +137,8 @@ def test_only_a_served_source_of_events_can_be_replaced(servers, kafka):
 
 def test_old_views_serve_until_the_switch_and_after_a_cancellation(servers, kafka):
     shop = TwoTopics(servers, kafka, LOOKUPS)
-    cluster = Cluster(servers, *shop.flags(servers.slow_s3().url), *HISTORY)
+    store = servers.slow_s3().url
+    cluster = Cluster(servers, *shop.flags(store), *HISTORY)
     balanced(cluster)
     send_clicks(shop, ts=millis(-1), time=millis(-3 * DAY))
     await_count(cluster[0], "clicked", 1)
@@ -148,6 +149,12 @@ def test_old_views_serve_until_the_switch_and_after_a_cancellation(servers, kafk
     [pushed] = cluster[2].json("push", "clicks", json.dumps(click("u1", ts=millis())), "--features", "clicked")
     assert pushed["after"]["n"] == 2
     assert [it["state"] for it in cluster[0].json("sources") if it["name"] == "clicks"] == ["reading"]
+
+    # The cancelled source has the same name, and by its `time` the first clicks are too old for the window.
+    spine = servers.write_lines("spine.jsonl", [{"user": user, "as_of": millis()} for user in ("u1", "u2")])
+    flags = ["--events", store, "--spine", spine, "--views", "clicked", "-o", servers.path("set.jsonl")]
+    featuregrid("training-set", shop.file, *flags, *WAIT)
+    assert [row["features"]["n"] for row in json_lines(flags[-1].read_text())] == [2, 1]
 
     replace(shop, cluster[0], *WAIT)
     assert [read(cluster[1], "clicked", user=user) for user in ("u1", "u2")] == [1, 0]

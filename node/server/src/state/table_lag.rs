@@ -55,3 +55,48 @@ impl TableLag {
         lag.update(clock::monotonic(), clock::wall());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_object_store::memory::MemoryStore;
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::ids::{ControlIndex, SourceId};
+    use featuregrid_protocol::plan::LostRows;
+    use featuregrid_protocol::table_log::{SegmentHead, SourcePosition};
+    use featuregrid_protocol::time::Timestamp;
+
+    use super::*;
+
+    const PRICES: &str = "project: shop
+entities: { item: { join_keys: [item] } }
+tables:
+  prices:
+    entity: item
+    kafka: { topic: prices }
+    format: json
+    fields: { item: { from: key }, price: { path: price, type: int } }
+";
+
+    #[test]
+    fn table_stays_stale_until_its_loss_is_recorded() {
+        let plan = definition::compile(PRICES, "shop.yaml", None, ControlIndex(0)).unwrap();
+        let mut source = SourcePlan::clone(plan.source_of(plan.view("prices").unwrap()));
+        let topic = TopicId([1; 16]);
+        let ends: TopicOffsets = [(0, 5)].into();
+
+        let mut head = SegmentHead { end: 10, ..SegmentHead::default() };
+        head.cursor.position =
+            SourcePosition::Topic { id: topic, next: ends.clone(), last: [].into(), at_end: clock::wall() };
+        head.cursor.ledger.topic.newest_lost = Some(Timestamp(7));
+        let log = SegmentLog::new(Arc::new(MemoryStore::default()), SourceId(0));
+        log.add(head);
+        let lag = TableLag::new(Arc::new(log));
+
+        lag.note_sample(&source, clock::monotonic(), topic, &ends);
+        assert!(lag.at(&source, 10).is_none());
+        source.past.lost_rows = Some(LostRows::up_to(Timestamp(6)));
+        assert!(lag.at(&source, 10).is_none(), "only an earlier loss is recorded");
+        source.past.lost_rows = Some(LostRows::up_to(Timestamp(7)));
+        assert!(lag.at(&source, 10).is_some());
+    }
+}

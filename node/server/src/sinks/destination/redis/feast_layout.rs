@@ -205,6 +205,17 @@ mod tests {
     }
 
     #[test]
+    fn list_with_an_integer_beyond_64_bits_becomes_doubles() {
+        let encoded = |last: i128| {
+            let mut out = Vec::new();
+            encode_list(ValueType::Int, &[Value::Int(1), Value::Int(last)], &mut out);
+            hex(out)
+        };
+        assert_eq!(encoded(i128::from(i64::MAX)), "720c0a0a01ffffffffffffffff7f");
+        assert_eq!(encoded(1 << 63), "7a120a10000000000000f03f000000000000e043");
+    }
+
+    #[test]
     fn fields_values_and_times_are_those_of_feast() {
         assert_eq!(hex(field("driver_stats", "conv_rate")), "fa731014");
         assert_eq!(hex(field("user_txn", "txn_count_1h")), "d1bf7f60");

@@ -16,7 +16,7 @@ type PushRequest struct {
 	Source string
 	// Payload is the event in the format of the source.
 	Payload []byte
-	// Key determines the partition. Default: the join key of the oldest view that takes the event.
+	// Key determines the partition. Default: the join key of the source's oldest view.
 	Key     []byte
 	Headers []Header
 	// Views selects the features of the result. Set at most one of Views and Service.

@@ -65,7 +65,7 @@ use std::sync::Arc;
 pub use crate::expression::{ListType, ResultType};
 pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
-pub use copy_risk::{CopyRisk, copy_warnings};
+pub use copy_risk::{ChangingInput, CopyRisk, copy_warnings};
 pub(crate) use coverage::first_whole_time;
 pub use coverage::{CoverageStart, FeatureCoverage, LostRows};
 pub use derived_feature::{DerivedFeature, FormulaInput, RequestValue};

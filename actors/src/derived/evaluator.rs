@@ -522,7 +522,7 @@ impl LookedUpView {
         let Some(versions) = self.versions else { return VersionCoverage::Complete };
         let cutoff = self.first_read(event).cutoff;
         match self.arrival {
-            ArrivalRule::Ignored => VersionCoverage::Complete,
+            ArrivalRule::Ignored | ArrivalRule::FollowsLoads => VersionCoverage::Complete,
             _ if versions.gaps.contains(cutoff) || versions.gaps.contains(cutoff + waited) => VersionCoverage::Unknown,
             ArrivalRule::SelectsRow if cutoff < versions.from => VersionCoverage::MayLackRow,
             ArrivalRule::CutsOffChanges { .. } if cutoff < versions.first_load => VersionCoverage::Unknown,

@@ -26,6 +26,8 @@ pub(super) fn arrival(time: Timestamp, log_timestamp: Timestamp) -> Timestamp {
 pub(super) enum ArrivalRule {
     /// The rows have times of their own.
     Ignored,
+    /// An undated table from files is read at the event's time. Until then, a load can still change the result.
+    FollowsLoads,
     /// An undated table from a topic is read at the arrival.
     SelectsRow,
     /// Changing rows are seen as they were at the arrival, unless the event is more than `slack` late. Old events that
@@ -53,6 +55,7 @@ impl ArrivalRule {
     pub(super) fn of(source: &SourcePlan) -> Self {
         match &source.kind {
             SourceKind::Table(table) if table.files.is_none() && table.dated.is_none() => Self::SelectsRow,
+            SourceKind::Table(table) if table.dated.is_none() => Self::FollowsLoads,
             SourceKind::ChangingRows(..) => Self::CutsOffChanges { slack: source.slack },
             SourceKind::Events | SourceKind::Table(_) | SourceKind::Derived(_) => Self::Ignored,
         }
@@ -62,7 +65,7 @@ impl ArrivalRule {
         match self {
             Self::SelectsRow => LookupTime::at(arrival),
             Self::CutsOffChanges { slack } if arrival - time <= slack => LookupTime { at: time, cutoff: arrival },
-            Self::CutsOffChanges { .. } | Self::Ignored => LookupTime::at(time),
+            Self::CutsOffChanges { .. } | Self::FollowsLoads | Self::Ignored => LookupTime::at(time),
         }
     }
 
@@ -98,6 +101,7 @@ mod tests {
             [9_000, 10_999, 15_999, 2_011_000].map(lead),
             [ClockLead::None, ClockLead::None, ClockLead::Awaited(Span(5_999)), ClockLead::TooLong]
         );
+        assert_eq!(ArrivalRule::FollowsLoads.lead(Timestamp(2_011_000), Timestamp(10_000)), ClockLead::TooLong);
         assert_eq!(ArrivalRule::Ignored.lead(Timestamp(15_999), Timestamp(10_000)), ClockLead::None);
     }
 }

@@ -70,13 +70,22 @@ pub fn copy_warnings(plan: &Plan, erasure: &Erasure, join_keys: &BTreeSet<String
     warnings
 }
 
-/// One warning for each source in which an erasure of these join keys also drops events that arrive after it. Nothing
-/// reports those events when they arrive, because that would reveal the activity of an erased key.
+/// One warning for each source in which an erasure of these join keys also drops events that arrive after it, or cannot
+/// recognize their copies. Nothing reports such events when they arrive, because that would reveal the activity of an
+/// erased key.
 #[must_use]
 pub fn delayed_event_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
     let mut warnings = Vec::new();
     for source in plan.sources.iter().filter(|source| source.has_any_key(join_keys) && !source.has_ended()) {
-        if source.event_id.is_some() && !source.is_derived() && source.level >= FormatLevel::ERASED_COPIES {
+        if source.event_id.is_none() || source.is_derived() {
+            continue;
+        }
+        if source.has_append_times() {
+            warnings.push(format!(
+                "source `{}` takes the event time from the record, so an erased event returns if it is delivered again; erase the keys again when its senders have stopped retrying",
+                source.name
+            ));
+        } else if source.level >= FormatLevel::ERASED_COPIES {
             warnings.push(format!(
                 "source `{}` has an `event_id`, so events of these keys that arrive later but are dated before the erasure may be dropped as copies, without further notice",
                 source.name

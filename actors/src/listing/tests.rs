@@ -102,7 +102,7 @@ fn only_the_files_that_a_streaming_sink_has_committed_count() {
     assert_eq!(listed("s/t/d=1", &files), "<part-1><part-2>");
     assert_eq!(listed("s/t/d=1/part-2", &files), "<>");
     assert!(listed("s/t/d=1/part-3", &files).contains("no file there is committed"));
-    assert!(listed("s/t", &[&files[..], &["s/t/mine.csv"]].concat()).starts_with("mine.csv lies in"));
+    assert!(listed("s/t", &[&files[..], &["s/t/mine.csv"]].concat()).starts_with("mine.csv is in"));
     assert!(listed("s/t", &[&files[..], &[&batch("12", "part-3")]].concat()).contains("lacks batch 11"));
 }
 

@@ -11,7 +11,7 @@ use featuregrid_base::say;
 /// bash: source <(featuregrid completions bash); do the same for zsh and fish, or save it in the completions folder.
 #[derive(Debug, clap::Args)]
 pub(super) struct CompletionsArguments {
-    /// Shell to generate completions for.
+    /// The shell to generate completions for.
     #[arg(value_enum)]
     shell: clap_complete::Shell,
 }

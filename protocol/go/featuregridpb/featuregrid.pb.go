@@ -1931,7 +1931,8 @@ type PushRequest struct {
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
-	// The record key, which determines the partition. Defaults to the join key of the oldest view that takes the event.
+	// The record key, which determines the partition. Defaults to the join key of the oldest view that accepts the event,
+	// or, in a source with `event_id`, that would accept it without its `where`.
 	// Set it if your producers use another key, so that duplicates of an event reach the same partition.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.

@@ -5,15 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use super::{DerivedPlan, Plan, RecordPart, SourceKind, SourcePlan, ViewPlan};
+use super::{DerivedPlan, FieldSlot, JoinKey, LookupPlan, Plan, RecordPart, SourceKind, SourcePlan, ViewPlan};
+use crate::expression::{Expression, ExpressionKind};
 use crate::ids::SourceId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyRisk<'p> {
     /// The source has no `event_id`, or takes it from the record's place in the log.
     NoId,
-    /// The join key or the filter of this view uses a lookup whose result can change between two deliveries.
-    ChangingLookup { view: &'p str },
+    /// A copy may get another join key in this view, or pass its filter although the original did not.
+    ChangingKey { view: &'p str, input: ChangingInput },
     /// The event time is the time of the append, so a copy is never late.
     NewEventTime,
     /// `dedup_window` lets an id expire while a copy would still be in time.
@@ -28,8 +29,10 @@ impl<'p> CopyRisk<'p> {
         if !source.has_stable_ids() {
             return Some(Self::NoId);
         }
-        if let Some(view) = views_with_changing_lookups(plan).find(|view| plan.sources.root_source(view.source) == id) {
-            return Some(Self::ChangingLookup { view: &view.name });
+        for view in plan.views.iter().filter(|view| plan.sources.root_source(view.source) == id) {
+            if let Some(input) = ChangingInput::of(plan, view) {
+                return Some(Self::ChangingKey { view: &view.name, input });
+            }
         }
         if source.has_append_times() {
             return Some(Self::NewEventTime);
@@ -55,25 +58,70 @@ impl SourcePlan {
 /// A warning for each view in which `event_id` does not prevent a copy from being counted.
 #[must_use]
 pub fn copy_warnings(plan: &Plan) -> Vec<String> {
-    let warning = |view: &ViewPlan| {
-        format!(
-            "the join key or `where` of view `{}` uses a lookup, so if an event of `{}` is sent twice and the looked-up \
-             value changes in between, the copy is counted despite its `event_id`; nodes therefore refuse retried \
-             pushes and deliveries from Pub/Sub or Firehose for this source",
+    let views = plan.views.iter().filter(|view| plan.source_of(view).has_stable_ids());
+    let warnings = views.filter_map(|view| {
+        Some(format!(
+            "the join key or `where` of view `{}` uses {}, which can differ if an event of `{}` is sent twice, so the \
+             copy is counted despite its `event_id`; nodes therefore refuse retried pushes and deliveries from \
+             Pub/Sub or Firehose for this source",
             view.name,
+            ChangingInput::of(plan, view)?.description(),
             plan.source_of(view).root_name()
-        )
-    };
-    views_with_changing_lookups(plan).filter(|view| plan.source_of(view).has_stable_ids()).map(warning).collect()
+        ))
+    });
+    warnings.collect()
 }
 
-fn views_with_changing_lookups(plan: &Plan) -> impl Iterator<Item = &ViewPlan> {
-    plan.views.iter().filter(move |view| {
-        let Some(derived) = plan.sources.derived(view.source) else { return false };
-        let has_append_times = plan.source_of(view).has_append_times();
-        let can_change = |lookup: usize| has_append_times || !has_fixed_past(plan, &derived.lookups[lookup].view);
-        deciding_lookups(derived, view).into_iter().any(can_change)
-    })
+/// An input of a view's join key or filter that can differ between two deliveries of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangingInput {
+    /// The record's timestamp, partition or offset, directly or as the time or key of a lookup.
+    Record,
+    /// A lookup in data that can change.
+    Lookup,
+}
+
+impl ChangingInput {
+    fn of(plan: &Plan, view: &ViewPlan) -> Option<Self> {
+        let source = plan.source_of(view);
+        let derived = plan.sources.derived(view.source);
+        let lookups: Vec<&LookupPlan> = derived
+            .into_iter()
+            .flat_map(|derived| deciding_lookups(derived, view).into_iter().map(|lookup| &derived.lookups[lookup]))
+            .collect();
+
+        let mut slots: BTreeSet<FieldSlot> = view.keys.iter().flat_map(|(_, key)| key.slots()).collect();
+        slots.extend(view.filter.iter().flat_map(Expression::inputs).map(|(slot, _)| slot));
+        slots.extend(lookups.iter().flat_map(|lookup| lookup.slots()));
+        let is_of_record =
+            |slot: &FieldSlot| *slot < source.record_fields() && source.fields[*slot].from == RecordPart::Record;
+        let uses_append_time = source.has_append_times() && (!lookups.is_empty() || uses_event_time(view));
+
+        if uses_append_time || slots.iter().any(is_of_record) {
+            return Some(Self::Record);
+        }
+        lookups.iter().any(|lookup| !has_fixed_past(plan, &lookup.view)).then_some(Self::Lookup)
+    }
+
+    #[must_use]
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Record => "the record's timestamp or position",
+            Self::Lookup => "a lookup",
+        }
+    }
+}
+
+fn uses_event_time(view: &ViewPlan) -> bool {
+    let computed_keys = view.keys.iter().filter_map(|(_, key)| match key {
+        JoinKey::Computed(expression) => Some(expression),
+        JoinKey::Field(_) => None,
+    });
+    let mut is_used = false;
+    for expression in computed_keys.chain(&view.filter) {
+        expression.visit(&mut |part| is_used |= matches!(part.kind, ExpressionKind::EventTime));
+    }
+    is_used
 }
 
 /// The lookups that determine a view's join key and filter, including those that supply the keys of other lookups.

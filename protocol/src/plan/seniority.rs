@@ -59,6 +59,7 @@ impl ViewSeniority {
         plan.views.iter().map(rank).collect()
     }
 
+    /// The join keys of the source's oldest view that has any.
     fn default_key(&self, source: &str) -> Option<String> {
         let oldest = self.0.iter().find(|view| view.source == source && !view.join_keys.is_empty())?;
         Some(oldest.join_keys.join(", "))
@@ -66,19 +67,32 @@ impl ViewSeniority {
 
     /// A warning for each source with `event_id` whose pushed events get another key in `target`.
     #[must_use]
-    pub fn key_warnings(&self, target: &Plan) -> Vec<String> {
+    pub fn key_warnings(&self, served: &Plan, target: &Plan) -> Vec<String> {
         let later = self.after(target);
         let sources = target.sources.followed().map(|(_, source)| source);
         let pushed =
             sources.filter(|source| source.event_id.is_some() && !source.has_table_log() && !source.is_derived());
         let warnings = pushed.filter_map(|source| {
-            let before = self.default_key(&source.name)?;
-            let after = later.default_key(&source.name).filter(|after| *after != before)?;
-            Some(format!(
-                "pushes to `{}` without a record key will get the key `{after}` instead of `{before}`, so an event that is also sent with the previous key is counted twice; keep a view by `{before}`, or let pushes set the key",
-                source.name
-            ))
+            let name = &source.name;
+            served.sources.id_of(name)?;
+            let consequence = "so an event that is also sent with the former key counts twice";
+            match (self.default_key(name), later.default_key(name)) {
+                (Some(before), Some(after)) if before != after => Some(format!(
+                    "pushes to `{name}` without a record key will get the key `{after}` instead of `{before}`, {consequence}; keep a view by `{before}`, or let pushes set the key"
+                )),
+                (Some(before), None) if has_derived_sources(target, name) => Some(format!(
+                    "pushes to `{name}` without a record key will no longer get the key `{before}`, {consequence}; keep a view by `{before}`, or let pushes set the key"
+                )),
+                (None, Some(after)) => Some(format!(
+                    "pushes to `{name}` without a record key will get the key `{after}` instead of none, so an event that is also sent without it counts twice; apply this while no sender is retrying, or let pushes set the key"
+                )),
+                _ => None,
+            }
         });
         warnings.collect()
     }
+}
+
+fn has_derived_sources(plan: &Plan, source: &str) -> bool {
+    plan.derivations().declared_derived().any(|(_, derived)| derived.parent_name == source)
 }

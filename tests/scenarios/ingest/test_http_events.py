@@ -334,7 +334,10 @@ def test_redelivery_is_refused_if_a_lookup_could_give_it_another_key(servers: Se
     assert (total(node), regional_counts(node)) == (1, [1, 1])
 
 
-def test_redelivery_counts_once_if_its_key_is_from_an_undated_file_table(servers: Servers) -> None:
+@pytest.mark.parametrize("seconds_ahead", [0, 50])
+def test_redelivery_counts_once_or_is_flagged_if_its_key_is_from_a_file_table(
+    servers: Servers, seconds_ahead: int
+) -> None:
     (exports := servers.path("exports")).mkdir()
     (exports / "homes.csv").write_text("user_id,region\nu1,north\n")
     definitions = servers.write("definitions.yaml", with_regions("files: { connection: exports, path: homes.csv }"))
@@ -342,11 +345,71 @@ def test_redelivery_counts_once_if_its_key_is_from_an_undated_file_table(servers
     node = servers.node("--definitions", definitions, "--http-events", env=env).ready()
     node.command("tables", "sync", "homes")
 
-    event = payment(ts=millis())
+    event = payment(ts=millis(seconds_ahead))
     assert pubsub(node, event).status_code == 200 and regional_counts(node) == [1, None]
     (exports / "homes.csv").write_text("user_id,region\nu1,south\n")
     node.command("tables", "sync", "homes")
-    assert pubsub(node, event).status_code == 200 and regional_counts(node) == [1, None]
+    assert pubsub(node, event).status_code == 200
+
+    # A load before the time of an event changes its lookup.
+    is_ahead = event["ts"] > millis(2)
+    if regional_counts(node) != [1, None] or is_ahead:
+        assert seconds_ahead and "inexact_input" in node.command("get", "regional", "region=north").stdout
+
+
+def by_user_and_merchant(where: str) -> str:
+    """The view `paid` is the oldest, because its name comes first."""
+    paid = (
+        f"  paid: {{ entity: merchant, source: payments, {where}features: {{ n: {{ count: true, window: 1h }} }} }}\n"
+    )
+    text = PUSH.read_text().replace("feature_views:\n", f"feature_views:\n{paid}")
+    text = text.replace("user_id: user_id,", "user_id: user_id, merchant_id: merchant_id,")
+    return text.replace("sources:\n", "  merchant: { join_keys: [merchant_id] }\nsources:\n")
+
+
+@pytest.mark.parametrize(
+    "filters", [("", "where: amount > 5, "), ("where: amount > 5, ", "")], ids=["narrower", "wider"]
+)
+def test_redelivery_keeps_its_partition_if_the_where_of_the_oldest_view_changes(
+    servers: Servers, kafka: Service, filters: tuple[str, str]
+) -> None:
+    Topic(kafka, 8, name="payments")
+    before, after = (servers.write("definitions.yaml", by_user_and_merchant(where)) for where in filters)
+    node = servers.node("--definitions", before, "--brokers", kafka.address, "--http-events").ready()
+    events = [payment(merchant_id=f"m{number}") for number in range(12)]
+    assert firehose(node, events).status_code == 200
+    node.command("apply", after)
+    assert firehose(node, events).status_code == 200
+    assert total(node) == 12
+
+
+def test_redelivery_keeps_its_partition_if_only_a_derived_source_has_views(servers: Servers, kafka: Service) -> None:
+    Topic(kafka, 8, name="payments")
+    (exports := servers.path("exports")).mkdir()
+    (exports / "homes.csv").write_text("user_id,region\nu1,north\n")
+    text = with_regions("files: { connection: exports, path: homes.csv }")
+    flags = ["--definitions", servers.write("definitions.yaml", text.split("  spend:")[0]), "--brokers", kafka.address]
+    node = servers.node(*flags, "--http-events", env={"FEATUREGRID_CONNECTIONS__EXPORTS__URL": f"file://{exports}"})
+    node.ready().command("tables", "sync", "homes")
+
+    events = [payment(ts=millis()) for _ in range(12)]
+    assert [firehose(node, events).status_code for _ in range(3)] == [200] * 3
+    assert regional_counts(node) == [12, None]
+    assert "`user_id` instead of none" in node.command("apply", servers.write("changed.yaml", text)).stderr
+
+
+def test_source_whose_join_key_differs_between_deliveries_is_refused(servers: Servers) -> None:
+    text = by_user_and_merchant("").replace("merchant_id: merchant_id", "merchant_id: { from: record, path: offset }")
+    node = servers.node("--definitions", servers.write("definitions.yaml", text), "--http-events").ready()
+    refused = pubsub(node, payment())
+    assert refused.status_code == 400 and "view `paid` depends on the record's" in refused.text
+    assert batch(node, [payment()]).json()["idempotent"] is False
+
+
+def test_erasure_warns_that_a_redelivery_with_a_new_time_returns(servers: Servers) -> None:
+    text = PUSH.read_text().replace("event_timestamp: ts", "event_timestamp: { from: record, path: timestamp }")
+    node = servers.node("--definitions", servers.write("definitions.yaml", text)).ready()
+    assert "returns if it is delivered again" in node.command("erase", "user_id=u1", "--yes").stderr
 
 
 def test_envelopes_carry_avro_and_an_unknown_schema_is_a_dead_letter(servers: Servers) -> None:

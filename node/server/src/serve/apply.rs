@@ -270,7 +270,7 @@ impl ApplyAttempt<'_> {
         // Join keys that earlier erasures refer to, and that this change removes.
         let lost_keys = &planned.target.erasure_rules().lost_join_keys() - &served.erasure_rules().lost_join_keys();
         planned.losses.extend(lost_keys.into_iter().map(lost_key_warning));
-        planned.losses.extend(self.node.plans.seniority().key_warnings(&planned.target));
+        planned.losses.extend(self.node.plans.seniority().key_warnings(served, &planned.target));
         if must_wait {
             planned.warnings.push("this change has to wait for a backfill or an import of another owner".to_owned());
         } else {

@@ -1,7 +1,7 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it.
 //!
 //! 1. `check` decodes the event, and rejects it if it is invalid or dated before 1980. A late event passes.
-//!    `event` finds its keys and request values.
+//!    `event` finds its keys and request values, and `default_key` its record key.
 //! 2. `stage` appends the event, and remembers this so that a later error can tell the caller.
 //! 3. The features are read as soon as the event is applied.
 //! 4. `lateness` finds out whether the event came too late to count.
@@ -9,6 +9,7 @@
 //! `table` pushes a row of a table instead, and `many` a batch of events. `memory` bounds the pushes in flight.
 
 mod check;
+mod default_key;
 mod event;
 mod many;
 pub(super) mod memory;

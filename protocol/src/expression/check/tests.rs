@@ -98,7 +98,7 @@ fn type_errors_state_the_expected_input() {
         ("country.matches('(?u:ü)')", "17 `(?u:ü)` is not a valid regular expression: the flag `u`"),
         ("ok ? amount : country", "15 this is text; expected a number"),
         ("[1, 2] > 1", "1 this list has several values"),
-        ("sum(['a'])", "5 each item is text, but expected numbers"),
+        ("sum(['a'])", "5 each item is text, but numbers are expected"),
         ("[1][0.5]", "5 this is decimal(1); an index is a whole number"),
         ("dot([1], [1, 2])", "10 this vector has 2 numbers, and the first has 1"),
         ("replace_matches(country, '(a)', '$1x')", "33 the pattern has no group `1x`"),

@@ -34,7 +34,7 @@ tables:
     files: {{ connection: exports, path: regions.csv }}
     fields: {{ city: city, region: {{ path: region, type: text }} }}
 sources:
-  payments: {{ kafka: {{ topic: payments }}, format: json, fields: {{ user: user, shop: shop }}, {settings} }}
+  payments: {{ kafka: {{ topic: payments }}, format: json, fields: {{ user: user, shop: shop, position: {{ from: record, path: offset, type: int }} }}, {settings} }}
   enriched:
     from: payments
     with: {{ seller: kinds, home: homes, area: {{ view: regions, key: {{ city: home.city }} }} }}
@@ -63,19 +63,21 @@ fn id_must_be_known_until_a_copy_is_late() {
 }
 
 #[test]
-fn lookup_matters_if_it_decides_the_key_or_the_filter_and_can_change() {
+fn input_matters_if_it_decides_the_key_or_the_filter_and_can_change() {
+    use ChangingInput::{Lookup, Record};
     let cases = [
-        (USUAL, "entity: user", false),
-        (USUAL, "entity: kind", false),
-        (BY_APPEND, "entity: kind", true),
-        (USUAL, "entity: city", true),
-        (USUAL, "entity: region", true),
-        (USUAL, "entity: user, where: \"city != 'Oslo'\"", true),
+        (USUAL, "entity: user", None),
+        (USUAL, "entity: kind", None),
+        (USUAL, "entity: city", Some(Lookup)),
+        (USUAL, "entity: region", Some(Lookup)),
+        (USUAL, "entity: user, where: \"city != 'Oslo'\"", Some(Lookup)),
+        (BY_APPEND, "entity: kind", Some(Record)),
+        (USUAL, "entity: user, where: \"position > 5\"", Some(Record)),
     ];
-    for (settings, view, matters) in cases {
+    for (settings, view, input) in cases {
         let plan = plan(settings, view);
-        assert_eq!(risk(&plan) == Some(CopyRisk::ChangingLookup { view: "spend" }), matters, "{view}");
-        assert_eq!(copy_warnings(&plan).len(), usize::from(matters), "{view}");
+        assert_eq!(risk(&plan), input.map(|input| CopyRisk::ChangingKey { view: "spend", input }), "{view}");
+        assert_eq!(copy_warnings(&plan).len(), usize::from(input.is_some()), "{view}");
     }
     assert!(copy_warnings(&plan("event_timestamp: ts", "entity: city")).is_empty());
 }

@@ -125,6 +125,6 @@ mod tests {
     fn failed_renewal_matters_only_after_the_expiry() {
         let latest = LatestCredentials { failure: Some("denied".to_owned()), ..fetched_at_100(Some(200)) };
         assert!(latest.usable_at(at(199)).is_ok());
-        assert!(causes(&latest.usable_at(at(200)).unwrap_err()).ends_with("their renewal fails: denied"));
+        assert!(causes(&latest.usable_at(at(200)).unwrap_err()).ends_with("cannot be renewed: denied"));
     }
 }

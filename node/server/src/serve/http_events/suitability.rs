@@ -1,7 +1,7 @@
 //! Decides whether a source can accept a sender's events without misreading them or counting them twice.
 
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{CopyRisk, Plan, RecordFormat, RecordPart};
+use featuregrid_protocol::plan::{ChangingInput, CopyRisk, Plan, RecordFormat, RecordPart};
 
 use super::sender::EventSender;
 
@@ -51,7 +51,11 @@ fn repetition(plan: &Plan, id: SourceId, sender: &EventSender) -> RequestRepetit
                 "source `{name}` needs an `event_id` from the event, because a redelivery would count twice without one{advice}"
             )
         }
-        CopyRisk::ChangingLookup { view } => format!(
+        CopyRisk::ChangingKey { view, input: ChangingInput::Record } => format!(
+            "the join key or `where` of view `{view}` depends on the record's timestamp or position, so a redelivery \
+             would count again; take that field and the event time from the event"
+        ),
+        CopyRisk::ChangingKey { view, input: ChangingInput::Lookup } => format!(
             "the join key or `where` of view `{view}` uses a lookup, so a redelivery would count again if the looked-up \
              value had changed; look the value up in a table from `files` without `timestamp`, move the condition to \
              the `where` of the features, or include the value in the event"

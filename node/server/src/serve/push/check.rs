@@ -16,7 +16,6 @@ use featuregrid_kafka::ADMIT_HEADER;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
-use featuregrid_protocol::key;
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
 use featuregrid_protocol::plan::{FeaturePlan, MeasureType, Plan, RecordPart, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::PartitionPosition;
@@ -25,6 +24,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use super::default_key;
 use crate::node::Node;
 
 pub(super) fn new_record(
@@ -146,6 +146,10 @@ impl EventChecker {
         let record = self.as_raw(new).unwrap_tombstone(self.decoder.source_plan());
         let source = &self.plan.sources[new.source];
         let decoder = &mut self.decoder;
+        // If a field reads the record key, a default key would become that field's value.
+        let needs_key = new.key.is_none() && !reads(source, RecordPart::Key);
+        let needs_key_of_fields = needs_key && default_key::ignores_filters(source);
+        let mut key_of_fields = None;
         let mut lacks_id = false;
         let mut times: Option<(Timestamp, Timestamp)> = None;
         let outcome = decoder.record_and_inspect(&record, |event| {
@@ -153,6 +157,9 @@ impl EventChecker {
                 times = Some(times.map_or((time, time), |(oldest, newest)| (oldest.min(time), newest.max(time))));
             }
             lacks_id |= is_id_missing(source, event);
+            if needs_key_of_fields && key_of_fields.is_none() {
+                key_of_fields = default_key::of_fields(&self.plan, &self.ranks, new.source, event);
+            }
             inspect(event);
         });
         // Only the loader has the row's previous values, and so only the loader can judge the row.
@@ -183,29 +190,18 @@ impl EventChecker {
             return Err(why);
         }
 
-        // If a field reads the record key, a default key would become that field's value.
-        if new.key.is_none() && !reads(self.decoder.source_plan(), RecordPart::Key) {
-            new.key = self.default_key(&chunk);
+        if needs_key {
+            let row_key = self.decoder.changed_row().map(|changed| default_key::producer_key(&changed.key[..]));
+            new.key = match needs_key_of_fields {
+                true => key_of_fields,
+                false => row_key.or_else(|| default_key::of_rows(&self.ranks, &chunk)),
+            };
         }
 
         let mut warnings = warning.map_or_else(|| left_out_warnings(&self.plan, &chunk), |warning| vec![warning]);
         warnings.extend(rounding.lines(self.decoder.source_plan()));
         warnings.extend(implausible_time);
         Ok(CheckedEvent { chunk, times, warnings, lacks_id })
-    }
-
-    /// The record key for the event that was just decoded into `chunk`. The key is the row key if the source has one,
-    /// and otherwise the entity key of the oldest view, preferring views with join keys.
-    fn default_key(&self, chunk: &DecodedChunk) -> Option<Vec<u8>> {
-        if let Some(changed) = self.decoder.changed_row() {
-            return Some(producer_key(&changed.key[..]));
-        }
-        let row = chunk.rows.iter().min_by_key(|row| {
-            let rank = self.ranks.get(usize::from(row.head.view));
-            // The row that triggers a sink has no view.
-            (row.key == key::KEYLESS, rank.is_none(), rank)
-        })?;
-        Some(producer_key(row.key))
     }
 
     /// Passes the fields of a checked record to `inspect`, if its list of `explode` has no rows.
@@ -263,12 +259,4 @@ fn left_out_warnings(plan: &Plan, chunk: &DecodedChunk) -> Vec<String> {
         ))
     });
     warnings.collect()
-}
-
-/// The join key as producers write it: the text of its only part, or the canonical bytes of several.
-fn producer_key(canonical: &[u8]) -> Vec<u8> {
-    match key::parts(canonical).as_slice() {
-        [only] => only.as_bytes().to_vec(),
-        _ => canonical.to_vec(),
-    }
 }

@@ -165,8 +165,13 @@ impl PushLateness {
             LatePolicy::Drop => "",
             LatePolicy::DeadLetter | LatePolicy::SideOutput => "; `featuregrid dlq replay --reason late` applies it",
         };
+        let earlier_rule = if source.past.earlier_rules.is_empty() {
+            ""
+        } else {
+            ", or was already late before that limit was raised"
+        };
         Some(format!(
-            "the event {verb} more than allowed_lateness ({}) behind its partition{remedy}",
+            "the event {verb} more than allowed_lateness ({}) behind its partition{earlier_rule}{remedy}",
             source.allowed_lateness
         ))
     }

@@ -53,9 +53,10 @@ impl PushRetry {
             // Other definitions may read another id, or choose another partition.
             _ if plan.index.0 != self.control_index => "the definitions may have changed since the first attempt",
             (None, _) | (_, Some(CopyRisk::NoId)) => "the event has no `event_id`",
-            (_, Some(CopyRisk::ChangingLookup { .. })) => {
-                "the join key or `where` of a view uses a lookup, which may give the copy a different value"
-            }
+            (_, Some(CopyRisk::ChangingKey { input, .. })) => &format!(
+                "the join key or `where` of a view uses {}, which may differ for the copy",
+                input.description()
+            ),
             (Some(time), _) if !self.is_id_known(source, time, newest) => {
                 "the `event_id` of the first attempt may have expired"
             }

@@ -215,7 +215,11 @@ impl FrameApplier<'_> {
             state.changed = state.generation;
             sample_hot_key(state, self.scratch, frame, &row);
             if let Some(id) = row.id {
-                self.scratch.copies.observe(state.layout.plan.sources.root_partition(frame.partition), row.head, id);
+                let sources = &state.layout.plan.sources;
+                let has_new_times =
+                    sources.by_id(frame.partition.source()).is_some_and(|source| source.has_append_times());
+                let time = (!has_new_times).then_some(row.head.ts);
+                self.scratch.copies.observe(sources.root_partition(frame.partition), row.head, id, time);
             }
 
             let wanted = (state.frontier, Arc::as_ptr(&state.layout));

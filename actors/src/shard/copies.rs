@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::row::{EventId, Position, RowHead};
+use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The last tier covers about 130 million events.
@@ -57,12 +58,13 @@ pub(super) struct CopyDetector {
 }
 
 impl CopyDetector {
-    /// `partition` is that of the topic, also for the row of a derived source.
-    pub(super) fn observe(&mut self, partition: PartitionId, row: &RowHead, id: &EventId) {
+    /// `partition` is that of the topic, also for the row of a derived source. `time` tells a reused id from a copy,
+    /// and is `None` if each copy gets a new event time.
+    pub(super) fn observe(&mut self, partition: PartitionId, row: &RowHead, id: &EventId, time: Option<Timestamp>) {
         if self.slots.is_empty() {
             self.slots.resize(TIERS * TIER_SLOTS, None);
         }
-        let key_and_time = [row.hash.0.to_le_bytes(), row.ts.0.to_le_bytes()];
+        let key_and_time = [row.hash.0.to_le_bytes(), time.unwrap_or(Timestamp::MIN).0.to_le_bytes()];
         let seed = xxh3_64_with_seed(key_and_time.as_flattened(), partition.source().0.into());
         let hash = xxh3_64_with_seed(&id.hash.to_le_bytes(), seed);
         let tier = ((hash.leading_zeros() / BITS_PER_TIER) as usize).min(TIERS - 1);
@@ -86,7 +88,6 @@ mod tests {
 
     use featuregrid_protocol::key::KeyHash;
     use featuregrid_protocol::row::RowPlace;
-    use featuregrid_protocol::time::Timestamp;
 
     use super::*;
 
@@ -103,7 +104,12 @@ mod tests {
                 key_len: 0,
                 number_len: 0,
             };
-            detector.observe(PartitionId(partition), &row, &EventId::of(&number.to_string(), Timestamp::MIN));
+            detector.observe(
+                PartitionId(partition),
+                &row,
+                &EventId::of(&number.to_string(), Timestamp::MIN),
+                Some(row.ts),
+            );
         }
         detector.found.values().map(|copies| copies.count).sum()
     }

@@ -80,11 +80,11 @@ impl ViewSeniority {
                 (Some(before), Some(after)) if before != after => Some(format!(
                     "pushes to `{name}` without a record key will get the key `{after}` instead of `{before}`, {consequence}; keep a view by `{before}`, or let pushes set the key"
                 )),
-                (Some(before), None) if has_derived_sources(target, name) => Some(format!(
-                    "pushes to `{name}` without a record key will no longer get the key `{before}`, {consequence}; keep a view by `{before}`, or let pushes set the key"
+                (Some(before), None) if has_views(target, name) => Some(format!(
+                    "pushes to `{name}` without a record key will get their `event_id` as the key instead of `{before}`, {consequence}; keep a view by `{before}`, or let pushes set the key"
                 )),
                 (None, Some(after)) => Some(format!(
-                    "pushes to `{name}` without a record key will get the key `{after}` instead of none, so an event that is also sent without it counts twice; apply this while no sender is retrying, or let pushes set the key"
+                    "pushes to `{name}` without a record key will get the key `{after}` instead of their `event_id`, {consequence}; apply this while no sender is retrying, or let pushes set the key"
                 )),
                 _ => None,
             }
@@ -93,6 +93,7 @@ impl ViewSeniority {
     }
 }
 
-fn has_derived_sources(plan: &Plan, source: &str) -> bool {
-    plan.derivations().declared_derived().any(|(_, derived)| derived.parent_name == source)
+/// Whether the source, or a source that is derived from it, has a view.
+fn has_views(plan: &Plan, source: &str) -> bool {
+    plan.views.iter().any(|view| plan.source_of(view).root_name() == source)
 }

@@ -342,7 +342,7 @@ def test_redelivery_counts_once_or_is_flagged_if_its_key_is_from_a_file_table(
     (exports / "homes.csv").write_text("user_id,region\nu1,north\n")
     definitions = servers.write("definitions.yaml", with_regions("files: { connection: exports, path: homes.csv }"))
     env = {"FEATUREGRID_CONNECTIONS__EXPORTS__URL": f"file://{exports}"}
-    node = servers.node("--definitions", definitions, "--http-events", env=env).ready()
+    node = servers.node("--definitions", definitions, "--http-events", "--backfill-repair", "off", env=env).ready()
     node.command("tables", "sync", "homes")
 
     event = payment(ts=millis(seconds_ahead))
@@ -354,7 +354,7 @@ def test_redelivery_counts_once_or_is_flagged_if_its_key_is_from_a_file_table(
     # A load before the time of an event changes its lookup.
     is_ahead = event["ts"] > millis(2)
     if regional_counts(node) != [1, None] or is_ahead:
-        assert seconds_ahead and "inexact_input" in node.command("get", "regional", "region=north").stdout
+        assert seconds_ahead and "inexact input" in node.command("get", "regional", "region=north").stdout
 
 
 def by_user_and_merchant(where: str) -> str:
@@ -393,9 +393,37 @@ def test_redelivery_keeps_its_partition_if_only_a_derived_source_has_views(serve
     node.ready().command("tables", "sync", "homes")
 
     events = [payment(ts=millis()) for _ in range(12)]
-    assert [firehose(node, events).status_code for _ in range(3)] == [200] * 3
+    assert firehose(node, events).status_code == 200
+    assert firehose(node, [dict(reversed(event.items())) for event in events]).status_code == 200
     assert regional_counts(node) == [12, None]
-    assert "`user_id` instead of none" in node.command("apply", servers.write("changed.yaml", text)).stderr
+    assert "`user_id` instead of their `event_id`" in node.command("apply", servers.write("changed.yaml", text)).stderr
+
+
+def test_redelivery_without_the_oldest_key_keeps_its_partition_if_another_view_goes(
+    servers: Servers, kafka: Service
+) -> None:
+    Topic(kafka, 8, name="payments")
+    view = "  rung: { entity: till, source: payments, features: { n: { count: true, window: 1h } } }\n"
+    after = by_user_and_merchant("").replace("user_id: user_id,", "user_id: user_id, till: till,")
+    before = after.replace("sources:\n", "  till: { join_keys: [till] }\nsources:\n") + view
+    node = servers.node(
+        "--definitions", servers.write("before.yaml", before), "--brokers", kafka.address, "--http-events"
+    )
+    events = [payment(till=f"t{number}") for number in range(12)]
+    assert firehose(node.ready(), events).status_code == 200
+    node.command("apply", servers.write("after.yaml", after))
+    assert firehose(node, events).status_code == 200
+    assert total(node) == 12
+
+
+def test_status_reports_a_copy_with_a_new_event_time_in_another_partition(servers: Servers, kafka: Service) -> None:
+    topic = Topic(kafka, 2, name="payments")
+    text = PUSH.read_text().replace("event_timestamp: ts", "event_timestamp: { from: record, path: timestamp }")
+    node = servers.node("--definitions", servers.write("definitions.yaml", text), "--brokers", kafka.address).ready()
+    event = json.dumps(payment())
+    topic.produce({"value": event, "partition": number, "timestamp": millis(number - 5)} for number in range(2))
+    node.digest()
+    assert any("copies of events in different partitions" in warning for warning in node.status()["warnings"])
 
 
 def test_source_whose_join_key_differs_between_deliveries_is_refused(servers: Servers) -> None:

@@ -191,5 +191,5 @@ def test_nothing_in_a_file_or_a_flag_is_passed_over_in_silence(servers):
     said = node.command("push", "payments", "--events", log).stderr
     assert "tombstones" in said and "may be counted again" in said
     file = servers.write("clash.csv", f"id,user_id,amount,ts,shop,shop.city\n2,u1,1,{now},s1,Bonn\n")
-    assert "`shop.city` has the place" in node.command("push", "payments", "--events", file, check=False).stderr
+    assert "`shop.city` maps to the same path" in node.command("push", "payments", "--events", file, check=False).stderr
     assert node.command("push", "payments", json.dumps(event), "--zone", "UTC", check=False).returncode == 2

@@ -15,18 +15,23 @@ pub(super) fn ignores_filters(source: &SourcePlan) -> bool {
     source.has_stable_ids() && source.level >= FormatLevel::FIVE
 }
 
-/// The join key of the oldest view for which the event has one, whether or not the view's `where` accepts the event.
-/// Events without a key all go to one partition. `ranks` has the seniority of each view.
+/// The event's join key in the oldest view that has join keys, whether or not the view's `where` accepts the event. If
+/// that key is null, or there is no such view, it is the event id. `ranks` has the seniority of each view.
 pub(super) fn of_fields(plan: &Plan, ranks: &[usize], id: SourceId, event: &ParsedRecord<'_>) -> Option<Vec<u8>> {
     let source = &plan.sources[id];
-    let values = PushedValues::new(source, event).keys();
     let keyed_views = plan.views.iter().zip(ranks).filter(|(view, _)| view.source == id && !view.keys.is_empty());
-    let keys = keyed_views.filter_map(|(view, rank)| {
+    let join_key = keyed_views.min_by_key(|(_, rank)| **rank).and_then(|(view, _)| {
+        let values = PushedValues::new(source, event).keys();
         let parts: Option<Vec<&str>> = view.keys.iter().map(|(name, _)| values.get(name).map(String::as_str)).collect();
         let canonical = plan.key_encoder().encode_read_key(view, parts?.into_iter());
-        (!canonical.is_empty()).then_some((*rank, canonical))
+        (!canonical.is_empty()).then(|| producer_key(&canonical))
     });
-    keys.min_by_key(|(rank, _)| *rank).map(|(_, canonical)| producer_key(&canonical))
+
+    join_key.or_else(|| {
+        // The id is the last slot.
+        let event_id = event.fields.get(source.slots().count() - 1)?.key(source.event_id.as_ref()?)?;
+        Some(event_id.into_owned().into_bytes())
+    })
 }
 
 /// The entity key of the oldest view that has accepted the event, preferring views with join keys.

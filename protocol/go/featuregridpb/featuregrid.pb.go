@@ -1931,8 +1931,8 @@ type PushRequest struct {
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
-	// The record key, which determines the partition. Defaults to the join key of the oldest view that accepts the event,
-	// or, in a source with `event_id`, that would accept it without its `where`.
+	// The record key, which determines the partition. Defaults to the join key of the oldest view that accepts the event.
+	// With `event_id`, it is that of the source's oldest view, or the id if that key is null.
 	// Set it if your producers use another key, so that duplicates of an event reach the same partition.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.

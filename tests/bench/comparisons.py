@@ -37,6 +37,21 @@ def feast(bench: Bench, program: str) -> Figures:
 
 
 @group(is_long=True)
+def single(bench: Bench, program: str) -> Figures:
+    """a read of one entity from Python, beside Feast with Redis, and Redis alone"""
+    report = peer("python", "latency", "--program", program, "--rounds", bench.size(20, 1), "--users", 1)[-1]
+    return {f"ms, {it}": report[it] for it in ("client", "plugin", "feast_redis", "redis")} | {"differing": 0}
+
+
+@group(is_long=True)
+def notebook(bench: Bench, program: str) -> Figures:
+    """a training set from pandas frames, beside the command with Parquet files"""
+    sizes = ["--events", bench.size(EVENTS, 50_000), "--runs", bench.size(3, 1)]
+    report = peer("python", "frames", "--program", program, *sizes)[-1]
+    return {"s with frames": report["python_seconds"], "s with files": report["command_seconds"]}
+
+
+@group(is_long=True)
 def flink(bench: Bench, program: str) -> Figures:
     """from Kafka to windows, beside Flink SQL"""
     bench.versions["Flink"] = ElementTree.parse(PEERS / "flink/pom.xml").findtext(".//{*}flink.version")

@@ -61,9 +61,10 @@ WITH_SINK = merged(PLAIN, SINK, {"feature_views": json.loads(WHOLE)["feature_vie
 
 
 @group(is_long=True)
-def derived(_, program):
+def derived(bench, program):
     """a derived source: its delay, and its cost beside a sink, a training set and no lookups"""
-    return json.loads(run(sys.executable, __file__, env={"FEATUREGRID_PROGRAM": program}).stdout)
+    env = {"FEATUREGRID_PROGRAM": program, "DERIVED_SCALE": str(bench.size(SCALE, 0.05))}
+    return json.loads(run(sys.executable, __file__, env=env).stdout)
 
 
 @dataclass(frozen=True)

@@ -383,7 +383,8 @@ def reported_by(bench, program, topic, *selection):
 @group(is_long=True)
 def resharding(bench, program):
     """pauses at 20,000 events and 2,000 reads a second, while nodes join, leave and restart"""
-    return reported_by(bench, program, "cluster", "-m", "soak", "-k", "nodes_join_drain")
+    reported = reported_by(bench, program, "cluster", "-m", bench.size("soak", "not soak"), "-k", "nodes_join_drain")
+    return {name.split(": ")[-1]: value for name, value in reported.items()}
 
 
 @group(is_long=True)

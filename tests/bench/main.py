@@ -12,6 +12,7 @@ import sys
 from collections import defaultdict
 from pathlib import Path
 
+import bill  # noqa: F401 (it adds its group)
 import changes  # noqa: F401 (it adds its group)
 import clients  # noqa: F401 (it adds its group)
 import comparisons  # noqa: F401 (it adds its groups)

@@ -68,10 +68,10 @@ PARTS = {
     },
     "grid": {
         "takeover": [
-            "figure | result | limit",
-            "after `kill -9` of a node, until another reports it as down | {s until a kill is detected} s | ",
-            "until the others own all of its ranges | {s until the takeover} s | 10 s",
-            "ranges that the join moves, relative to the minimum | {ranges that a join moves, relative to the minimum} | 1.5",
+            "figure | result",
+            "after `kill -9` of a node, until another reports it as down | {s until a kill is detected} s",
+            "until the others own all of its ranges | {s until the takeover} s",
+            "ranges that the join moves, relative to the minimum | {ranges that a join moves, relative to the minimum}",
         ],
         "cluster-cpu": [
             "CPU of all nodes together | 1 node | 2 nodes | 3 nodes",
@@ -95,23 +95,23 @@ PARTS = {
     },
     "durable": {
         "snapshots": [
-            "figure | result | limit",
-            "from a start in an empty folder to the first read | {s until the first read} s | ",
-            "until the events of the missed minute are applied | {s until all events are applied} s | ",
-            "CPU of ingest, relative to a run without snapshots | {CPU of ingest, relative to none} | 1.1",
-            "p99 of reads, relative to a run without snapshots | {p99 of reads, relative to none} | 1.5",
-            "p99 of the time that a row or a read waits for a snapshot | {p99 ms of a wait for a snapshot} ms | 5 ms",
-            "requests and bytes to the object store, per minute | {requests per minute}, {MiB per minute} MiB | ",
-            "their list price for S3 Standard in us-east-1, without storage | ${dollars per month} a month | ",
+            "figure | result",
+            "from a start in an empty folder to the first read | {s until the first read} s",
+            "until the events of the missed minute are applied | {s until all events are applied} s",
+            "CPU of ingest, relative to a run without snapshots | {CPU of ingest, relative to none}",
+            "p99 of reads, relative to a run without snapshots | {p99 of reads, relative to none}",
+            "p99 of the time that a row or a read waits for a snapshot | {p99 ms of a wait for a snapshot} ms",
+            "requests and bytes to the object store, per minute | {requests per minute}, {MiB per minute} MiB",
+            "their list price for S3 Standard in us-east-1, without storage | ${dollars per month} a month",
         ]
     },
     "memory": {
         "memory": [
-            "figure | result | limit",
-            "an entity with count and sum over six windows | {bytes, count and sum} bytes | 1,700 bytes",
-            "an entity with five statistics over six windows | {bytes, full statistics} bytes | 5,000 bytes",
-            "one user with 30 features who gets all events | {bytes, one hot entity} bytes | 24,576 bytes",
-            "growth with five million event ids, after the time for which they are kept | {% of growth with event ids} % | 5 %",
+            "figure | result",
+            "an entity with count and sum over six windows | {bytes, count and sum} bytes",
+            "an entity with five statistics over six windows | {bytes, full statistics} bytes",
+            "one user with 30 features who gets all events | {bytes, one hot entity} bytes",
+            "growth with five million event ids, after the time for which they are kept | {% of growth with event ids} %",
         ]
     },
     "engines": {
@@ -147,15 +147,15 @@ PARTS = {
     },
     "sinks": {
         "sinks": [
-            "figure | result | limit | the event alone",
-            "CPU per record | {CPU µs per record} µs | 20 µs | {CPU µs for the event alone} µs",
+            "figure | result | the event alone",
+            "CPU per record | {CPU µs per record} µs | {CPU µs for the event alone} µs",
         ]
     },
     "changes": {
         "changes": [
-            "records | changes per CPU second | goal | bytes of a record | bytes of state per row",
+            "records | changes per CPU second | bytes of a record | bytes of state per row",
             *(
-                row(it, "{changes per CPU s, *} | 20,000 | {bytes of a record, *} | {bytes of state per row, *}", it)
+                row(it, "{changes per CPU s, *} | {bytes of a record, *} | {bytes of state per row, *}", it)
                 for it in ("JSON", "Avro", "JSON with schema")
             ),
         ]
@@ -205,15 +205,9 @@ def tables_of(part: str, figures: Figures | None) -> dict[str, str]:
 
 def tables_of_runs(results: dict) -> dict[str, str]:
     origins = sorted({f"{it['commit'][:8]} | {it['machine']}" for it in results.values()})
-    runs = []
-    for name in PARTS:
-        if it := results.get(name):
-            peers = ", ".join(map(" ".join, it["peers"].items()))
-            runs.append(f"`{name}` | {it['seconds']} s | {it['others_percent']} % | {it['host_percent']} % | {peers}")
-    return {
-        "origin": markdown("commit | machine", origins),
-        "runs": markdown("part | duration | other processes | stolen | peers", runs),
-    }
+    peers = {name: version for it in results.values() for name, version in it["peers"].items()}
+    versions = [f"{name} | {version}" for name, version in sorted(peers.items())]
+    return {"origin": markdown("commit | machine", origins), "peers": markdown("peer | version", versions)}
 
 
 def markdown(header: str, rows: list[str]) -> str:

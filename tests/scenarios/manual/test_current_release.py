@@ -14,12 +14,12 @@ COMMIT = r"(?<!/blob/)(?<![\w-])(?=\d*[a-f])(?=[a-f]*\d)(?:[0-9a-f]{7,12}|[0-9a-
 # Also with a link or a line break in it.
 LEVEL = r"(?i:\blevels?)(?:\]\([^)]*\))?\s+\d\b"
 MAY_NAME_THE_PAST = ("docs/reference/benchmarks.md", "docs/operate/upgrades.md", "docs/internals/", "CHANGELOG.md")
-PEERS_OR_LIMITS = {
+PEERS = {
     "Reads": ["Redis MGET", "Feast with Redis"],
     "Events": ["polling alone", "Flink"],
     "Freshness": ["plain consumer"],
-    "Recovery": ["limit"],
-    "Memory": ["limit"],
+    "Recovery": [],
+    "Memory": [],
     "Training": ["Polars", "DuckDB"],
 }
 
@@ -41,10 +41,10 @@ def test_tables_are_those_of_the_stored_results():
     run(ROOT / "tests/bench/page", "--check")
 
 
-def test_benchmarks_begin_with_six_subjects_beside_their_peers_or_limits():
+def test_benchmarks_begin_with_six_subjects_beside_their_peers():
     sections = dict(it.split("\n", 1) for it in BENCHMARKS.read_text().split("\n## ")[1:7])
-    assert list(sections) == list(PEERS_OR_LIMITS)
-    for subject, peers in PEERS_OR_LIMITS.items():
+    assert list(sections) == list(PEERS)
+    for subject, peers in PEERS.items():
         places = []
         for row in rows(sections[subject]):
             (_, title), *cells = row.items()

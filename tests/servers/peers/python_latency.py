@@ -14,8 +14,6 @@ from servers import Servers
 
 import featuregrid as fg
 
-USERS = [f"u{number}" for number in range(50)]
-ROWS = [{"user_id": user} for user in USERS]
 OPERATORS = {"count": True, "sum": "amount", "mean": "amount"}
 VIEWS = {f"view_{n}": {f"{name}_{n}": {name: value, "window": f"{n + 1}h"} for name, value in OPERATORS.items()} for n in range(20)}
 NAMES = [name for features in VIEWS.values() for name in features]
@@ -31,28 +29,30 @@ BLOB = struct.Struct("qdd" * len(VIEWS))
 READS_PER_ROUND = 10
 
 
-def readers(servers):
+def readers(servers, user_count):
     """Functions that read the same values."""
+    users = [f"u{number}" for number in range(user_count)]
+    rows = [{"user_id": user} for user in users]
     node = servers.node("--definitions", servers.write("definitions.yaml", json.dumps(DEFINITIONS))).ready()
     grid = servers.enter_context(fg.Client(node.address, timeout=PATIENCE))
-    for number, user in enumerate(USERS * 2):
+    for number, user in enumerate(users * 2):
         grid.push("payments", {"user_id": user, "amount": number + 0.25, "ts": datetime.now(timezone.utc)})
-    values = grid.get("model", ROWS).to_dicts()
+    values = grid.get("model", rows).to_dicts()
 
     settings, redis = start_redis(servers)
-    redis.mset({user: BLOB.pack(*(row[name] for name in NAMES)) for user, row in zip(USERS, values)})
+    redis.mset({user: BLOB.pack(*(row[name] for name in NAMES)) for user, row in zip(users, values)})
     with_redis = repository(servers, objects(grid).values(), online_store=settings)
-    frame = pd.DataFrame(values).assign(user_id=USERS, event_timestamp=datetime.now(timezone.utc))
+    frame = pd.DataFrame(values).assign(user_id=users, event_timestamp=datetime.now(timezone.utc))
     for view, features in VIEWS.items():
         with_redis.write_to_online_store(view, frame[["user_id", "event_timestamp", *features]])
     with_plugin = repository(servers, objects(grid).values(), online_store=online_store(node.address))
     service = with_plugin.get_feature_service("model")
 
     reads = {
-        "client": lambda: grid.get("model", ROWS).to_dicts(),
-        "redis": lambda: [dict(zip(NAMES, BLOB.unpack(blob))) for blob in redis.mget(USERS)],
-        "plugin": lambda: with_plugin.get_online_features(service, ROWS),
-        "feast_redis": lambda: with_redis.get_online_features(service, ROWS),
+        "client": lambda: grid.get("model", rows).to_dicts(),
+        "redis": lambda: [dict(zip(NAMES, BLOB.unpack(blob))) for blob in redis.mget(users)],
+        "plugin": lambda: with_plugin.get_online_features(service, rows),
+        "feast_redis": lambda: with_redis.get_online_features(service, rows),
     }
     for name, read in reads.items():
         reply = read()
@@ -64,9 +64,11 @@ def main(arguments):
     parser = argparse.ArgumentParser()
     parser.add_argument("--program")
     parser.add_argument("--rounds", type=int, default=30)
-    rounds = parser.parse_args(arguments).rounds
+    parser.add_argument("--users", type=int, default=50)
+    options = parser.parse_args(arguments)
+    rounds = options.rounds
     with Servers() as servers:
-        reads = readers(servers)
+        reads = readers(servers, options.users)
         seconds = {name: [] for name in reads}
         # The readers take turns, so that a change of the machine's load affects all of them.
         for _ in range(rounds):

@@ -5,6 +5,7 @@ import gzip
 import json
 import time
 import uuid
+from collections.abc import Callable
 from typing import Any
 
 import requests
@@ -43,10 +44,18 @@ def pubsub(node: Node, event: Event, message_id: str = "", token: str = "", **fi
 
 
 def firehose(
-    node: Node, events: list[Event], request_id: str = "", key: str = "", compress: bool = False
+    node: Node,
+    events: list[Event],
+    request_id: str = "",
+    key: str = "",
+    compress: bool = False,
+    clock: Callable[[], float] = time.time,
 ) -> requests.Response:
-    """Also checks that the reply has the required form. Firehose takes any other reply for a status 500."""
-    request_id, now = request_id or str(uuid.uuid4()), int(time.time() * 1000)
+    """Also checks that the reply has the required form. Firehose takes any other reply for a status 500.
+
+    `clock` is that of the node.
+    """
+    request_id, now = request_id or str(uuid.uuid4()), int(clock() * 1000)
     records = [{"data": encoded(event)} for event in events]
     body = json.dumps({"requestId": request_id, "timestamp": now, "records": records}).encode()
     headers = {
@@ -62,7 +71,7 @@ def firehose(
     assert int(reply.headers["Content-Length"]) == len(reply.content) <= FIREHOSE_REPLY_BYTES_MAX
     answer = reply.json()
     assert answer.keys() == {"requestId", "timestamp"} | (set() if reply.status_code == 200 else {"errorMessage"})
-    assert answer["requestId"] == request_id and now <= answer["timestamp"] <= time.time() * 1000
+    assert answer["requestId"] == request_id and now <= answer["timestamp"] <= clock() * 1000
     # After a 413, Firehose would discard the records.
     assert reply.status_code != 413
     return reply

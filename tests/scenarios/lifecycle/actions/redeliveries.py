@@ -58,7 +58,7 @@ class Deliver(ViewAction):
             case "pubsub":
                 return pubsub(node, text.encode(), "17")
             case "firehose":
-                return firehose(node, [text.encode()], "first")
+                return firehose(node, [text.encode()], "first", clock=world.deployment.now)
         return batch(node, [json.loads(text)])
 
 

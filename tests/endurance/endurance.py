@@ -4,6 +4,7 @@ import os
 import shutil
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
@@ -47,6 +48,8 @@ class EnduranceRun:
         self.cluster = Cluster(servers, *flags, "--memory-budget", MEMORY_BUDGET, program=released)
         balanced(self.cluster)
         self.cluster[0].digest()
+        # After a restart, a sink skips the events that are older than the source's slack, as these are.
+        assert not list(self.parquet_problems())
 
         self.operator = Operator(self.cluster, store, self.model)
         self.comparison = Comparison(self.model)
@@ -114,8 +117,8 @@ class EnduranceRun:
             problems.append("no entity is evicted; lower MEMORY_BUDGET")
         final_checks.compare_all_entities(node, self.comparison)
 
-        problems += final_checks.parquet_sink_problems(self.s3, "cluster/sinks/archive/", self.traffic)
-        until("the sinks have caught up", lambda: not any(sink["lag"] for sink in node.json("sinks")))
+        problems += self.parquet_problems()
+        until("the Kafka sinks have caught up", self.have_sinks_caught_up)
         for topic in self.sink_topics:
             view, source = SINK_VIEWS[topic.name]
             problems += final_checks.kafka_sink_problems(topic, view, self.traffic.counts[source], self.comparison)
@@ -126,6 +129,13 @@ class EnduranceRun:
             if "panicked" in node.log():
                 problems.append(f"{node.name} has panicked")
         return problems
+
+    def parquet_problems(self) -> Iterator[str]:
+        return final_checks.parquet_sink_problems(self.s3, "cluster/sinks/archive/", self.traffic)
+
+    def have_sinks_caught_up(self) -> bool:
+        ends = {sink["name"]: sum(sink["offsets"].values()) for sink in self.cluster[0].json("sinks")}
+        return all(ends[name] == self.traffic.counts[source] for name, (_, source) in SINK_VIEWS.items())
 
     def value_problems(self) -> list[str]:
         problems = list(self.comparison.examples)

@@ -167,6 +167,9 @@ pub const SUBSCRIPTION_TIMEOUT: Span = Span::seconds(3);
 pub const SUBSCRIPTIONS_MAX: usize = 4096;
 /// Concurrent replays of one partition, each with its own consumer. Further replays are queued.
 pub const REPLAYS_MAX: usize = 16;
+/// A subscription shares another one's replay if that is at most this many offsets behind it. Decoding them takes about
+/// as long as starting a consumer.
+pub const REPLAY_SHARING_OFFSETS_MAX: u64 = 64 * FRAME_RECORDS_MAX;
 /// When a range that is catching up joins the ranges that are already fed, how long the leading side waits for the
 /// lagging side. The limit keeps a stuck side from blocking the other.
 pub const JOIN_HOLD_MAX: Span = Span::millis(500);

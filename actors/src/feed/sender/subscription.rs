@@ -21,7 +21,7 @@ pub(super) enum SubscriptionStage {
     Live,
     /// None yet: the subscriber is ahead of this log reader.
     Ahead,
-    /// The subscriber is behind the ring buffer, and waits until a replay may be opened.
+    /// The subscriber is behind the ring buffer, and waits for a replay of its own or for one to share.
     Queued,
     /// Frames come from a replay, which reads the log again up to `until`.
     Replay {

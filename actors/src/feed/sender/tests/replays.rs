@@ -1,6 +1,6 @@
 //! A replay from its opening to the splice with the ring.
 
-use featuregrid_protocol::limits::REPLAYS_MAX;
+use featuregrid_protocol::limits::{REPLAY_SHARING_OFFSETS_MAX, REPLAYS_MAX};
 
 use super::*;
 use crate::feed::sender::ReplayId;
@@ -57,12 +57,47 @@ fn subscription_behind_retention_is_refused() {
 
 #[test]
 fn replays_over_the_limit_are_queued() {
-    let mut sender = replaying();
-    for counter in 3..=REPLAYS_MAX as u64 + 1 {
-        assert_eq!(deliver(&mut sender, 0, subscribe(counter, &quarters([1]), position_at(0, 0))).len(), 3);
+    // Each subscription is behind all earlier ones, so it cannot share their replays.
+    let mut sender = sender_from(200);
+    for counter in 1..=REPLAYS_MAX as u64 {
+        let position = boundary_position(200 - 10 * counter);
+        assert_eq!(deliver(&mut sender, 0, subscribe(counter, &quarters([1]), position)).len(), 3);
     }
-    assert_eq!(deliver(&mut sender, 0, subscribe(99, &quarters([1]), position_at(0, 0))), ["included #99 20"]);
-    assert_eq!(deliver(&mut sender, 0, unsubscribe(3)), ["close 2", "open 17 0..20", "pull 17"]);
+    assert_eq!(deliver(&mut sender, 0, subscribe(99, &quarters([1]), position_at(0, 0))), ["included #99 200"]);
+    assert_eq!(deliver(&mut sender, 0, unsubscribe(2)), ["close 2", "open 17 0..200", "pull 17"]);
+}
+
+#[test]
+fn subscriptions_ahead_of_a_replay_share_it() {
+    let mut sender = replaying();
+    assert_eq!(deliver(&mut sender, 0, subscribe(3, &quarters([1]), boundary_position(10))), ["included #3 20"]);
+    assert_eq!(replays(&mut sender, 1, &nth_chunk(0)), ["frame #2 0..10 3 rows", "pull 1"]);
+    assert_eq!(replays(&mut sender, 1, &nth_chunk(1)), ["frame #2 10..20 2 rows", "frame #3 10..20 2 rows", "close 1"]);
+    assert_eq!(push_chunk(&mut sender, nth_chunk(2)).len(), 3, "all subscriptions are live");
+}
+
+#[test]
+fn a_shared_chunk_begins_at_the_cursor() {
+    let mut sender = replaying();
+    deliver(&mut sender, 0, subscribe(3, &quarters([1]), position_at(15, 15)));
+    replays(&mut sender, 1, &nth_chunk(0));
+    assert_eq!(replays(&mut sender, 1, &nth_chunk(1)), ["frame #2 10..20 2 rows", "frame #3 15..20 1 rows", "close 1"]);
+}
+
+#[test]
+fn a_subscription_gets_its_own_replay_when_the_shared_one_ends_early() {
+    let mut sender = replaying();
+    deliver(&mut sender, 0, subscribe(3, &quarters([1]), boundary_position(10)));
+    assert_eq!(deliver(&mut sender, 0, unsubscribe(2)), ["close 1", "open 2 10..20", "pull 2"]);
+}
+
+#[test]
+fn a_replay_that_is_far_behind_is_not_awaited() {
+    let far = REPLAY_SHARING_OFFSETS_MAX.next_multiple_of(10) + 10;
+    let mut sender = sender_from(far + 10);
+    deliver(&mut sender, 0, subscribe(1, &quarters([1]), position_at(0, 0)));
+    let effects = deliver(&mut sender, 0, subscribe(2, &quarters([2]), boundary_position(far)));
+    assert_eq!(effects[1], format!("open 2 {far}..{}", far + 10));
 }
 
 #[test]

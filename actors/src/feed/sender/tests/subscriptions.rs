@@ -60,6 +60,7 @@ fn inconsistent_position_is_not_served_from_the_ring() {
     for (position, counter) in [(position_at(4, 11), 2), (PartitionPosition { next: 4, ..position_at(11, 4) }, 3)] {
         let effects = deliver(&mut sender, 0, subscribe(counter, &quarters([0]), position));
         assert_eq!(effects[1], format!("open {} 4..10", counter - 1));
+        deliver(&mut sender, 0, unsubscribe(counter));
     }
 }
 

@@ -263,7 +263,7 @@ fn read_derived_from_history(
 }
 
 /// Adds the new sources of `target` to `plan` as pending: they are ingested, but not served before the switch.
-fn add_pending_sources(plan: &mut Plan, target: &Plan) {
+pub(super) fn add_pending_sources(plan: &mut Plan, target: &Plan) {
     let pending = |source: &SourcePlan| SourcePlan {
         past: SourcePast { is_pending: true, ..source.past.clone() },
         ..source.clone()

@@ -15,9 +15,16 @@ use crate::plan::{
 
 impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
+        // Clients look sources up by name. During a replacement two sources have the same name, and served values
+        // depend only on the one that is in force.
+        let is_shadowed = |source: &SourcePlan| {
+            source.past.is_pending
+                && plan.sources.iter().any(|other| other.name == source.name && !other.past.is_pending)
+        };
+        let sources = plan.sources.followed().filter(|(_, source)| !is_shadowed(source));
         Self {
             project: plan.project.clone(),
-            sources: plan.sources.followed().map(|(id, source)| describe_source(plan, id.0.into(), source)).collect(),
+            sources: sources.map(|(id, source)| describe_source(plan, id.0.into(), source)).collect(),
             views: plan.views.iter().map(|view| describe_view(plan, view)).collect(),
             joined_views: plan.joined_views.iter().map(|view| describe_joined_view(plan, view)).collect(),
             services: plan.services.iter().map(|service| describe_service(plan, service)).collect(),

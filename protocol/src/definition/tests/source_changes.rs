@@ -157,6 +157,19 @@ fn tokens_carry_over_to_a_successor_with_the_same_topic() {
 }
 
 #[test]
+fn clients_see_a_successor_only_after_its_switch() {
+    let described = |plan: &Plan| {
+        let sources = crate::wire::v1::Description::from(plan).sources;
+        Vec::from_iter(sources.into_iter().filter(|source| source.name == "a").map(|source| source.id))
+    };
+    let mut served = plan(&with_sources(&["a", "b"]));
+    let target = replacing(&served, "a", "time");
+    crate::definition::activation::add_pending_sources(&mut served, &target);
+    assert_eq!(described(&served), [u32::from(FIRST.0)]);
+    assert_eq!(described(&target).last(), Some(&u32::from(SUCCESSOR.0)));
+}
+
+#[test]
 fn successor_skips_every_replay_until_its_switch() {
     let target = replacing(&plan(&with_sources(&["a", "b"])), "a", "time");
     assert_eq!(target.sources[SUCCESSOR].skips_replays_before(PARTITION.in_source(SUCCESSOR)), Offset::MAX);

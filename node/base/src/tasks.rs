@@ -23,7 +23,7 @@ use featuregrid_actors::host::supervisor::{ChildStarter, SupervisedChild};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 use self::failures::TaskFailures;
 pub use self::failures::{failure_count, fatal_failure};
@@ -48,6 +48,17 @@ impl TaskOutcome for () {
 impl<E: std::fmt::Display> TaskOutcome for Result<(), E> {
     fn into_result(self) -> Result<(), String> {
         self.map_err(|error| format!("{error:#}"))
+    }
+}
+
+/// The output of a subtask, or `None` if the runtime has cancelled the subtask because the process is ending.
+///
+/// # Errors
+/// The subtask has panicked.
+pub fn output_unless_cancelled<T>(ended: Result<T, JoinError>) -> Result<Option<T>, JoinError> {
+    match ended {
+        Err(error) if error.is_cancelled() => Ok(None),
+        ended => ended.map(Some),
     }
 }
 
@@ -152,6 +163,15 @@ mod tests {
         };
         spawn(TaskKind::Clock, Arc::clone(&runs), work).ended().await;
         assert_eq!((runs.load(Ordering::Relaxed), failure_count(TaskKind::Clock)), (3, 2));
+    }
+
+    #[tokio::test]
+    async fn a_subtask_fails_by_a_panic_but_not_by_cancellation() {
+        let mut subtasks = tokio::task::JoinSet::<()>::new();
+        subtasks.spawn(std::future::pending()).abort();
+        assert!(matches!(output_unless_cancelled(subtasks.join_next().await.unwrap()), Ok(None)));
+        subtasks.spawn(async { panic!("on purpose") });
+        assert!(output_unless_cancelled(subtasks.join_next().await.unwrap()).is_err());
     }
 
     #[tokio::test]

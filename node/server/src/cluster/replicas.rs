@@ -58,7 +58,8 @@ async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand
         tokio::select! {
             Some(command) = commands.recv() => Arc::clone(&context).begin(command, &mut running),
             Some(ended) = running.join_next() => {
-                if let Some(event) = ended? {
+                let Some(output) = tasks::output_unless_cancelled(ended)? else { return Ok(()) };
+                if let Some(event) = output {
                     context.ownership.report(event);
                 }
             }

@@ -241,7 +241,7 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
                 }
             }
             Some(ended) = attempts.join_next() => {
-                let (range, result) = ended?;
+                let Some((range, result)) = tasks::output_unless_cancelled(ended)? else { return Ok(()) };
                 let now = clock::monotonic();
                 if let Err(error) = &result {
                     context.report_failure(range, error, now, &mut last_warning);

@@ -116,8 +116,9 @@ impl Driver {
                 () = context.gate.backlog.notified() => self.running.try_join_next(),
                 () = tokio::time::sleep(TICK) => self.running.try_join_next(),
             };
-            while let Some(reply) = finished {
-                self.sinks.engine.lock().reply(clock::monotonic(), reply?);
+            while let Some(ended) = finished {
+                let Some(reply) = tasks::output_unless_cancelled(ended)? else { return Ok(()) };
+                self.sinks.engine.lock().reply(clock::monotonic(), reply);
                 finished = self.running.try_join_next();
             }
         }

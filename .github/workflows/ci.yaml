@@ -76,7 +76,7 @@ jobs:
           fetch-depth: 0 # the run begins with the last release
           persist-credentials: false
       - run: .ci/setup build kafka s3 scenarios
-      - run: tests/endurance/run
+      - run: tests/bench/endurance/run
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -150,7 +150,7 @@ def test_bad_input_says_what_to_do_and_keeps_the_reference(servers):
         (["reference", servers.write("cut.jsonl", '{"users__spend": 1}\n' * 1500 + '{"users__sp')], "cut.jsonl"),
         (["reference", column("users__spend", rows=999)], "1,000"),
         (["reference", column("users__spend", value="much")], "training.csv:2"),
-        (["reference", column("revenue")], "no column"),
+        (["reference", column("revenue")], "no feature columns"),
         (["reference", column("spend")], "--view"),
         (["reference", column("spend"), "--view", "buyer"], "did you mean `buyers`?"),
     ]:

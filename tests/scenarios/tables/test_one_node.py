@@ -90,7 +90,7 @@ def test_bad_record_is_a_dead_letter_and_the_last_good_row_stays(servers, packag
         ({"taste": [1, 2]}, "has 2 numbers, but the type is vector(3)"),
         ({"taste": [1, "x", 3]}, "is not a list of finite numbers"),
         ({"t0": "x" * 4097}, "is longer than 4096 bytes"),
-        ({f"t{number}": "x" * 4096 for number in range(17)}, "makes the row larger than 65536 bytes"),
+        ({f"t{number}": "x" * 4096 for number in range(17)}, "makes the row larger than the limit of 65536 bytes"),
     ]:
         record = servers.write("record.json", json.dumps(good | change))
         assert message in node.command("push", "rows", "--file", record, check=False).stderr

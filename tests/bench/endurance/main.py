@@ -17,13 +17,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 FULL_MINUTES = 130
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        "tests/endurance/run", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+        "tests/bench/endurance/run", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     parser.add_argument(
         "--minutes",

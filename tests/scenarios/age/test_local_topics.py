@@ -287,7 +287,7 @@ def test_table_that_cannot_read_the_last_version_of_a_compacted_row_is_refused(s
         push(node, "t", amount)
     until("the topic is compacted", lambda: deleted(node))
 
-    refusal = "rejects the last record of at least 1 of them"
+    refusal = "rejects the last record of at least 1 rows"
     assert refusal in apply(servers, node, t=numbers).stderr
     cells = texts | {"format": {"csv": {"columns": ["amount"]}}}
     assert "whose key has a different" in apply(servers, node, cells=cells).stderr

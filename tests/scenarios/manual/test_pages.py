@@ -82,7 +82,7 @@ def test_figures_stand_in_the_benchmarks():
         # A table with several results begins with that of featuregrid.
         column = header.index("result") if "result" in header else 2
         assert rows and all(row[column] for row in rows), table
-    factors = re.search(r"(?:^\|.*\n)+", section("docs/operate/sizing.md", "How large must nodes be"), re.MULTILINE)[0]
+    factors = re.search(r"(?:^\|.*\n)+", section("docs/operate/sizing.md", "Size the nodes"), re.MULTILINE)[0]
     figure = re.compile(r"\d[\d,.]* (?:µs|ms|s|bytes|cores)\b")
     figures = figure.findall(" ".join(section("README.md", "Figures").split()) + factors)
     assert len(figures) >= 9 and set(figures) - set(figure.findall("".join(tables))) == set()

@@ -78,3 +78,24 @@ fn type_of_a_key_decides_which_texts_are_numbers() {
         }
     }
 }
+
+#[test]
+fn array_for_which_debezium_has_no_placeholder_gets_a_warning() {
+    for (fields, is_warned) in [
+        ("taste: { path: payload.after.taste, type: vector(3) }", true),
+        ("taste: { path: after.taste, type: { list: float, max: 8 } }", true),
+        ("taste: { path: [after, taste, 0], type: float }", true),
+        ("taste: { path: taste, type: vector(3) }, op: __op", true),
+        ("taste: { path: after.taste, type: { list: int, max: 8 } }", false),
+        ("taste: { path: [after, taste, 0], type: text }", false),
+        ("taste: { path: after.taste, type: float }", false),
+        ("taste: { path: taste, type: vector(3) }", false),
+    ] {
+        let text = format!(
+            "entities: {{ item: {{ join_keys: [id] }} }}
+tables:
+  items: {{ entity: item, kafka: {{ topic: t }}, format: json, fields: {{ id: {{ from: key, type: int }}, {fields} }} }}"
+        );
+        assert_eq!(warnings(&plan(&text)).concat().contains("REPLICA IDENTITY FULL"), is_warned, "{fields}");
+    }
+}

@@ -91,30 +91,32 @@ def commands() -> Iterator[str]:
 def functions() -> Iterator[str]:
     yield "# Functions"
     yield prose("""[Expressions](expressions.md) can call these functions, as in `where: lower(country) == "de"`.
-        A number is an integer, a decimal or a float.""")
+        In the signatures, `number` means an integer, a decimal or a float. The last column shows the result when an
+        argument or a list item is null. An [invalid](expressions.md#numbers) result is treated as null. Where the Common
+        Expression Language (CEL) has a different name for a function, you can use either name.""")
     yield program("reference", "functions")
 
 
 def metrics() -> Iterator[str]:
     yield "# Metrics"
-    yield prose("""A node exports these metrics at `/metrics`. [Monitor a cluster](../operate/monitoring.md) shows how to
-        collect them, and which questions they answer.""")
+    yield prose("""A node exports these metrics at `/metrics`. [Monitor a cluster](../operate/monitoring.md) explains how to
+        collect and interpret them. The [glossary](../concepts/glossary.md) defines the terms that this page uses.""")
     yield program("reference", "metrics")
 
 
 def settings(reference: str) -> Iterator[str]:
     """From the text of `config show`, in which each setting follows its comment."""
     yield "# Settings"
-    yield prose("""These are the settings of `featuregrid serve`. Each has a key in the configuration file and an environment
-        variable, and most have a flag. For example, these three set the same:""")
+    yield prose("""This page lists the settings of `featuregrid serve`. Each setting has a key in the configuration file and an
+        environment variable, and most settings also have a flag. For example, these three commands are equivalent:""")
     yield """```sh
 featuregrid serve --memory-budget 8GiB
 FEATUREGRID_NODE__MEMORY_BUDGET=8GiB featuregrid serve
 featuregrid serve --config node.yaml    # with `node: { memory_budget: 8GiB }`
 ```"""
-    yield prose("""A flag overrides a variable, which overrides the file. `FEATUREGRID_CONFIG` can name the file too.
-        `featuregrid config show` prints a file with all defaults. With `--effective`, it prints the values in force, and
-        where each was set.""")
+    yield prose("""A flag overrides an environment variable, which in turn overrides the file. You can specify the file with
+        `FEATUREGRID_CONFIG` instead of `--config`. `featuregrid config show` prints a configuration file that contains all
+        the defaults. With `--effective`, the command prints the values that are in effect, and where each value was set.""")
     for section, body in re.findall(r"^(\w+):\n((?:  .*\n|\n)+)", reference, re.MULTILINE):
         yield f"## {section}"
         rows = []
@@ -125,8 +127,9 @@ featuregrid serve --config node.yaml    # with `node: { memory_budget: 8GiB }`
             rows.append([f"`{section}.{key}`{flags}", meaning, values, "not set" if default == "~" else f"`{default}`"])
         yield table(["setting and flag", "meaning", "values", "default"], rows)
     yield "## connections"
-    yield prose("""`connections.NAME` has the address behind the `connection` of a [sink](../use/sinks.md) or a model. Its
-        variables are `FEATUREGRID_CONNECTIONS__NAME__KEY`. URLs, passwords, tokens, headers and settings are never printed.""")
+    yield prose("""`connections.NAME` defines a named connection, which a [sink](../use/sinks.md) or a model refers to with its
+        `connection` key. The corresponding environment variables have the form `FEATUREGRID_CONNECTIONS__NAME__KEY`.
+        URLs, passwords, tokens, headers and settings are never printed.""")
     keys = re.findall(r"^# +(\w+): ~ +# (.*)", reference, re.MULTILINE)
     yield table(["setting", "meaning"], ([f"`connections.NAME.{key}`", meaning] for key, meaning in keys))
 
@@ -253,7 +256,7 @@ def proto_file(file: FileDescriptorProto) -> Iterator[str]:
     comments = {tuple(it.path): it.leading_comments + it.trailing_comments for it in file.source_code_info.location}
     for at, service in enumerate(file.service):
         yield f"## Service {service.name}"
-        yield prose(f"{comments[6, at]} Its file is [{Path(file.name).name}](../../protocol/proto/{file.name}).")
+        yield prose(f"{comments[6, at]} Defined in [{Path(file.name).name}](../../protocol/proto/{file.name}).")
         rows = []
         for number, call in enumerate(service.method):
             request, reply = (link(it.rpartition(".")[2]) for it in (call.input_type, call.output_type))
@@ -270,7 +273,7 @@ def proto_file(file: FileDescriptorProto) -> Iterator[str]:
             [f"`{field.name}`", field_type(field, message), comments[4, at, 2, number]]
             for number, field in enumerate(message.field)
         ]
-        yield table(["field", "type", "meaning"], rows) if rows else "It has no fields."
+        yield table(["field", "type", "meaning"], rows) if rows else "This message has no fields."
     for at, enum in enumerate(file.enum_type):
         yield f"### {enum.name}"
         yield prose(comments[5, at])
@@ -280,8 +283,10 @@ def proto_file(file: FileDescriptorProto) -> Iterator[str]:
 
 def grpc() -> Iterator[str]:
     yield "# gRPC"
-    yield prose("""The services for clients are in the package `featuregrid.v1`, at port 7450. Times are microseconds since
-        1970 in UTC. [Read features from a program](../use/clients.md) has examples, and lists the errors.""")
+    yield prose("""The services for clients are in the package `featuregrid.v1`, and are served on port 7450. Times are given
+        in microseconds since the Unix epoch (1970, UTC). For examples and a list of errors, see
+        [Read features from a program](../use/clients.md). The [glossary](../concepts/glossary.md) defines terms such as
+        *token*, *control index*, *range* and *tile*.""")
     with tempfile.NamedTemporaryFile() as descriptors:
         flags = ["-Iprotocol/proto", "--include_source_info", f"--descriptor_set_out={descriptors.name}"]
         subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *flags, *PROTO_FILES], check=True)

@@ -125,7 +125,7 @@ enum CliCommand {
     Test(test::TestArguments),
     /// Print the JSON schema of definitions files, for editors.
     Schema,
-    /// Print the operator and window reference, or test them all on a node.
+    /// Print the operator and window reference, or test every combination on a node.
     Ops(ops::OpsArguments),
     /// Translate the stream feature views of a Feast repository into definitions; needs the Python package.
     Feast(feast::FeastArguments),

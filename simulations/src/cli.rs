@@ -46,21 +46,21 @@ pub enum SimSubcommand {
     Run(seeds::SeedRunArguments),
     /// Run one plan again: a saved file, or a scenario and a seed.
     Replay(replay::PlanReplayArguments),
-    /// Reduce a failing plan to the faults that it needs, and make them and the run short.
+    /// Minimize a failing plan: remove unnecessary faults, and shorten the remaining faults and the run.
     Shrink(shrink::ShrinkArguments),
-    /// Count the messages and the requests to the object store as a cluster grows, idle and under load.
+    /// Count messages and object store requests at several cluster sizes, both when idle and under load.
     Traffic(traffic::TrafficArguments),
-    /// Compare random definitions over random events with the reference implementation.
+    /// Evaluate random definitions on random events, and compare the values with the reference implementation.
     Windows(windows::WindowsArguments),
-    /// Explore all sequences of ownership changes of one range between two nodes, within a size.
+    /// Explore every sequence of ownership changes for one range and two nodes, within the given bounds.
     Model(model::ModelArguments),
     /// Print a golden file of stored state and values, or check one.
     Golden {
-        /// Golden file of this or an earlier release to check; without it, a new one is printed.
+        /// Golden file to check, from this release or an earlier one; without this flag, a new golden file is printed.
         #[arg(long)]
         check: Option<PathBuf>,
     },
-    /// Check that every known bug is detected by its scenario, or one bug by random seeds.
+    /// Check that each known bug is detected by its scenario, or that random seeds detect one given bug.
     Plants {
         /// Name of one known bug.
         name: Option<String>,
@@ -73,7 +73,7 @@ pub enum SimSubcommand {
 /// Seed range, parallelism and output format.
 #[derive(Debug, clap::Args)]
 pub struct SeedArguments {
-    /// Range of seeds A..B, without B.
+    /// Range of seeds, written as A..B (B is excluded).
     #[arg(long, value_parser = parse_seeds)]
     seeds: Option<(u64, u64)>,
     /// Number of threads [default: number of CPUs].

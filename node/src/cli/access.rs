@@ -30,7 +30,7 @@ pub(super) enum AccessCommand {
     Check {
         /// The access file.
         file: PathBuf,
-        /// Warn about names under `only` that these definitions lack; may be repeated.
+        /// Warn if a name under `only` is missing from these definitions; may be repeated.
         #[arg(long, value_name = "PATH")]
         definitions: Vec<PathBuf>,
         #[command(flatten)]

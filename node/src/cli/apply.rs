@@ -44,7 +44,7 @@ pub(super) struct ApplyArguments {
     /// Cancel the running backfill or import; the definitions stay as they are.
     #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "refill", "allow_gap", "remove_source", "replace", "detach", "only"])]
     cancel: bool,
-    /// Exit with 4 if the cluster refuses the change [env: FEATUREGRID_DETAILED_EXIT_CODE=true].
+    /// Exit with code 4 if the cluster refuses the change [env: FEATUREGRID_DETAILED_EXIT_CODE=true].
     #[arg(long)]
     detailed_exit_code: bool,
     /// Output format.

@@ -47,7 +47,7 @@ pub(super) struct ChangeArguments {
     /// Views to recompute from past events, comma-separated.
     #[arg(long, value_name = "VIEW", value_delimiter = ',')]
     pub(super) rebuild: Vec<String>,
-    /// Derived sources whose lookups to recompute for all past events, comma-separated.
+    /// Derived sources whose lookups should be recomputed for all past events, comma-separated.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     refill: Vec<String>,
     /// Continue even if complete features become partial, or event history files are lost.
@@ -56,7 +56,8 @@ pub(super) struct ChangeArguments {
     /// Event sources to remove, comma-separated. The definitions must omit them and their views.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) remove_source: Vec<String>,
-    /// Event sources to reread from their topics, comma-separated. Any key of their definition may change.
+    /// Event sources to reread from their topics, comma-separated. You can change any key in the definition of these
+    /// sources.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) replace: Vec<String>,
 }

@@ -139,7 +139,7 @@ pub(super) struct IngestBenchArguments {
     /// Format of the records.
     #[arg(long, value_enum, default_value = "json")]
     format: BenchFormat,
-    /// Number of shards of the node; by default four for each core.
+    /// Number of shards on the node; defaults to four per core.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     shards: Option<u16>,
     /// Run one stage in this process.

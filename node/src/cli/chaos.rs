@@ -62,7 +62,8 @@ pub(super) struct ChaosArguments {
     /// JSON lines or event history files, for each source and table.
     #[arg(long, value_name = "SOURCE=FILE", num_args = 1..)]
     events: Vec<String>,
-    /// Repeat the faults in this plan.json, with its cluster size, and by default with its definitions and events.
+    /// Repeat the faults in this plan.json. The run uses the plan's cluster size and, by default, its definitions and
+    /// events.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "copies", "ranges", "partitions", "faults", "rounds", "seed"])]
     plan: Option<PathBuf>,
     /// Number of nodes.
@@ -101,7 +102,7 @@ pub(super) struct ChaosArguments {
     /// Fail if a recovery takes longer than this.
     #[arg(long, value_name = "TIME", value_parser = millis)]
     max_recovery: Option<Duration>,
-    /// Configuration file of the nodes [env: FEATUREGRID_CONFIG]. Server addresses in it are ignored.
+    /// Configuration file for the nodes [env: FEATUREGRID_CONFIG]. Server addresses in the file are ignored.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Kafka bootstrap servers, in which the run creates topics [default: built-in brokers].
@@ -116,7 +117,7 @@ pub(super) struct ChaosArguments {
     /// Schema registry, for Avro or Protobuf records with schema ids.
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
-    /// Empty folder for report.html, result.json, plan.json and the logs [default: a new temporary one].
+    /// Empty folder for report.html, result.json, plan.json and the logs [default: a new temporary folder].
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
     /// Enable a known bug in the nodes; needs a build with `--features plants`.

@@ -30,16 +30,17 @@ fn markdown() -> String {
     let mut page = String::from(
         "# Commands
 
-This page lists the commands of the program `featuregrid`, with their flags and defaults. `featuregrid COMMAND -h`
-prints the same summary, and `--help` also the details.
+This page lists the `featuregrid` commands, with their flags and defaults. `featuregrid COMMAND -h` prints the same
+summary, and `--help` adds more detail. The [glossary](../concepts/glossary.md) defines terms such as *spine*, *range*
+and *backfill*.
 
 Results go to stdout, and logs and errors to stderr. The exit code is 0 if the command succeeded and its checks passed.
 
-`-o json` prints the result as JSON, on every command that has `-o` in its table. Two commands differ. On
-`training-set`, `-o` names the file to write, and `--report json` prints the summary as JSON. On `ops`, `-o` applies
-only to `--verify`.
+If a command's table lists `-o`, you can use `-o json` to print the result as JSON. There are three exceptions. For
+`init` and `training-set`, `-o` specifies the file to write, and `--report json` prints the summary as JSON. For `ops`,
+`-o` applies only to `--verify`.
 
-These flags belong to every command:
+Every command accepts the following flags:
 
 ",
     );
@@ -84,7 +85,7 @@ fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Comman
             true => "all flags".to_owned(),
             false => shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "),
         };
-        let _ = writeln!(page, "\nAlso takes {names} of [{SERVE}](#{SERVE}).");
+        let _ = writeln!(page, "\nThis command also accepts {names} from [{SERVE}](#{SERVE}).");
     }
 }
 

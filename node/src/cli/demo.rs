@@ -40,7 +40,7 @@ pub(super) struct DemoArguments {
     /// Simulated workload.
     #[arg(value_enum, default_value = "fraud")]
     workload: DemoWorkload,
-    /// Number of records at the start [default: 20000, or 100000 with --verify].
+    /// Number of records to generate at startup [default: 20000, or 100000 with --verify].
     #[arg(long)]
     events: Option<u64>,
     /// Random seed for the records.
@@ -56,7 +56,7 @@ pub(super) struct DemoArguments {
     /// Needs Kafka and a build with `--features plants`.
     #[arg(long, value_name = "N", requires_all = ["verify", "brokers", "data"], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: Option<u32>,
-    /// Run a cluster of this many processes, with events and reads until --for ends.
+    /// Run a cluster of this many processes, and send it events and reads for the time given by --for.
     ///
     /// Needs Kafka.
     #[arg(long, value_name = "N", requires = "brokers", conflicts_with_all = ["kills", "events"], value_parser = clap::value_parser!(u16).range(2..=9))]
@@ -87,10 +87,10 @@ pub(super) struct DemoArguments {
     /// Do not open the console in a browser.
     #[arg(long)]
     no_open: bool,
-    /// Enable a known bug, to test that it is detected; needs a build with `--features plants`.
+    /// Inject a known bug, to test that the bug is detected; needs a build with `--features plants`.
     #[arg(long = "plant")]
     mutation: Option<String>,
-    /// Output format [default: table on a terminal and with --verify, else json].
+    /// Output format [default: table on a terminal or with --verify, otherwise json].
     #[arg(short, long, visible_alias = "report", value_enum)]
     output: Option<OutputFormat>,
 }

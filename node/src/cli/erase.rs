@@ -73,14 +73,14 @@ enum EraseCommand {
         #[arg(long, value_parser = duration)]
         wait: Option<Duration>,
     },
-    /// Search all objects and all live nodes for the given keys.
+    /// Search the object store and all live nodes for the given keys.
     ///
     /// Exit code 1 if an entity or a record of a key is found, even one created after the erasure, or if something
     /// cannot be read. The text of a key in other entities and records is a mention, and causes only a warning.
     Verify {
         #[command(flatten)]
         keys: KeyArguments,
-        /// How long the search may take. It reads the whole history, so there is no limit by default.
+        /// How long the search may take. The search reads the whole history, so there is no limit by default.
         #[arg(long, value_parser = duration)]
         timeout: Option<Duration>,
     },

@@ -13,13 +13,13 @@ use featuregrid_training::TrainingOptions;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EventFileArguments {
-    /// Event processing order [default: time for CSV, Parquet and JSON arrays without `offset`, else arrival].
+    /// Event processing order [default: `time` for CSV, Parquet and JSON arrays without `offset`; otherwise `arrival`].
     #[arg(long, value_enum)]
     order: Option<OrderArgument>,
     /// Spine column that contains the timestamps [default: as_of].
     #[arg(long, value_name = "COLUMN")]
     as_of_column: Option<String>,
-    /// Name every result VIEW__RESULT, so that no other view can change the name.
+    /// Name every result VIEW__RESULT, so that adding a view later cannot change a column name.
     #[arg(long)]
     pub(super) full_names: bool,
     #[command(flatten)]
@@ -36,8 +36,8 @@ pub(super) struct EventFileArguments {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct NotationArguments {
-    /// Time zone for timestamps without an offset in CSV and Parquet files and in a spine, for example UTC or
-    /// Europe/Berlin.
+    /// Time zone for timestamps that have no UTC offset, for example UTC or Europe/Berlin. Applies to CSV files,
+    /// Parquet files and spines.
     ///
     /// The `zone` of a field in the definitions takes precedence. Parquet events stay in UTC, with a warning, if the
     /// command also has a CSV file or a spine with such times.

@@ -30,7 +30,7 @@ pub(super) struct ExplainArguments {
     /// The feature.
     #[arg(value_name = "VIEW:FEATURE")]
     feature: String,
-    /// Entity: KEY=VALUE for each join key, if the view has any.
+    /// The entity, as KEY=VALUE for each of the view's join keys, if any.
     keys: Vec<String>,
     /// Request value for on-demand features; may be repeated.
     #[arg(long = "request", value_name = "NAME=VALUE")]
@@ -38,7 +38,7 @@ pub(super) struct ExplainArguments {
     /// Evaluation time (RFC 3339) [default: now].
     #[arg(long, value_name = "TIME", value_parser = Timestamp::parse, conflicts_with = "reply")]
     as_of: Option<Timestamp>,
-    /// List the events or current rows of the window, and check the value against them.
+    /// List the events or current rows in the window, and check the value against them.
     #[arg(long)]
     events: bool,
     /// List only the events of the tile that contains this time.
@@ -47,7 +47,7 @@ pub(super) struct ExplainArguments {
     /// Maximum number of records to read, or `all` [default: 5000000].
     #[arg(long, value_name = "RECORDS", value_parser = scan_limit)]
     scan: Option<u64>,
-    /// Explain an earlier value: a file with the output of `get -o json`.
+    /// Explain an earlier value, given as a file that contains the output of `get -o json`.
     #[arg(long, value_name = "FILE")]
     reply: Option<PathBuf>,
     /// Address of any node of the cluster.

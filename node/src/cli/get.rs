@@ -36,17 +36,17 @@ use super::{duration, millis};
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
 pub(super) struct GetArguments {
-    /// Feature view, joined view, or VIEW:FEATURE. Leave it out with --service or --features.
+    /// Feature view, joined view, or VIEW:FEATURE. Omit this argument if you use --service or --features.
     #[arg(required_unless_present_any = ["service", "features"])]
     view: Option<String>,
-    /// Entity: KEY=VALUE for each join key, if the view has any.
+    /// The entity, as KEY=VALUE for each of the view's join keys, if any.
     keys: Vec<String>,
     #[command(flatten)]
     selection: SelectionArguments,
     /// Request value for on-demand features; may be repeated. Write a list or a vector as JSON.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
-    /// Your id for this read in the decision log of the service.
+    /// An id that identifies this read in the service's decision log.
     #[arg(long, value_name = "ID", requires = "service")]
     decision_id: Option<String>,
     /// Evaluation time (RFC 3339) [default: now].

@@ -43,7 +43,7 @@ pub(super) struct HealthArguments {
 
 #[derive(Debug, Subcommand)]
 enum HealthCommand {
-    /// Compare served values with a training set from now on.
+    /// Use a training set as the reference that served values are compared with.
     ///
     /// Without a reference, values are compared with the same hours one day earlier. A new reference replaces the old
     /// one.

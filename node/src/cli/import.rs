@@ -57,11 +57,11 @@ pub(super) struct ImportArguments {
     /// Event files (JSON, CSV or Parquet) or folders, local or in a bucket (s3://, gs://, az://), in any order.
     #[arg(required = true)]
     files: Vec<String>,
-    /// Cutover time: the files are used before it and the topic from then on, for example 2026-12-26T00:00:00Z
-    /// [default, if the topic has never had a record: just after the newest event of the files].
+    /// Cutover time, for example 2026-12-26T00:00:00Z. Earlier events come from the files, and all others from the
+    /// topic. If the topic has never contained a record, the default is just after the newest event in the files.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Add the interval from the last import's --until to this one, and keep the earlier imports.
+    /// Add the interval from the previous import's --until to this import's --until, and keep the earlier imports.
     #[arg(long, conflicts_with = "from")]
     append: bool,
     /// Replace only the interval from this time to --until, and keep the rest of the earlier imports.
@@ -76,7 +76,7 @@ pub(super) struct ImportArguments {
     /// affected.
     #[arg(long, value_name = "COLUMN")]
     arrival_column: Option<String>,
-    /// Check the files, and print the times that are safe as --until.
+    /// Check the files, and print the times that are safe to use for --until.
     #[arg(long)]
     dry_run: bool,
     /// Skip and count rows that have no usable time or cannot be decoded, instead of failing.
@@ -99,7 +99,7 @@ pub(super) struct ImportArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Exit with 4 if the import is refused.
+    /// Exit with code 4 if the import is refused.
     #[arg(long)]
     pub(super) detailed_exit_code: bool,
     /// Output format.

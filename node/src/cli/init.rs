@@ -35,7 +35,8 @@ pub(super) struct InitArguments {
     /// A starter test case is written to NAME.test.yaml, next to NAME.yaml, unless that file exists.
     #[arg(short, long, default_value = "definitions.yaml")]
     output: PathBuf,
-    /// Join key columns, comma-separated [default: the only column named like user_id whose values repeat].
+    /// Join key columns, comma-separated [default: the column that has repeating values and a name like user_id, if
+    /// there is only one].
     ///
     /// A nested value is named by its path, such as user.id, and the key of a Kafka record is record.key.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
@@ -45,16 +46,18 @@ pub(super) struct InitArguments {
     /// The timestamp of a Kafka record is record.timestamp.
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
-    /// Read each record as the new version of the row with its record key [default: for Debezium, Maxwell and DMS].
+    /// Treat each record as a new version of the row that its record key identifies [default: on for Debezium, Maxwell
+    /// and DMS records].
     #[arg(long)]
     changes: bool,
-    /// For change data capture, define a table even if the rows have a key and a time for aggregates.
+    /// For change data capture, define a table even if the rows have a key and a timestamp that would allow
+    /// aggregation.
     #[arg(long, conflicts_with_all = ["key", "time"])]
     table: bool,
     /// Name of the project and the source [default: the file or topic name].
     #[arg(long)]
     name: Option<String>,
-    /// Number of records to sample: the first in a file, or the newest in a topic.
+    /// Number of records to sample: the first records in a file, or the newest records in a topic.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     sample: u32,
     #[command(flatten)]
@@ -74,7 +77,7 @@ pub(super) struct InitArguments {
     /// Column names for CSV records in a topic, comma-separated [default: column_1 and so on].
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     columns: Vec<String>,
-    /// Output format of the summary on stdout; `json` also includes the definitions.
+    /// Output format of the summary on stdout (`json` also includes the definitions).
     #[arg(long, value_enum, default_value = "text")]
     report: ReportFormat,
 }

@@ -27,7 +27,7 @@ pub(super) struct LoadArguments {
     /// Simulated workload.
     #[arg(value_enum, default_value = "payments")]
     what: SimulatedWorkload,
-    /// Addresses of some nodes; the client finds the others.
+    /// Addresses of one or more nodes; the client discovers the rest.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = ADDRESS)]
     addresses: Vec<String>,
     /// Kafka bootstrap servers.

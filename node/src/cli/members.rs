@@ -114,7 +114,7 @@ pub(super) struct MoveArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Wait at most this long until the range has moved.
+    /// Wait up to this long for the range to move.
     #[arg(long, value_parser = duration)]
     wait: Option<Duration>,
 }
@@ -127,7 +127,7 @@ pub(super) struct DrainArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Wait at most this long until the node owns no ranges.
+    /// Wait up to this long for the node to hand over all its ranges.
     #[arg(long, value_parser = duration)]
     wait: Option<Duration>,
     /// Let the node own ranges again.

@@ -51,7 +51,8 @@ pub(super) struct ProduceArguments {
     /// Number of records [default: 10000; unlimited with --rate or --duration].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=UNLIMITED_RECORDS))]
     count: Option<u64>,
-    /// Records per second, for example 500/s [default: unlimited; with --duration, --count over that time or 100/s].
+    /// Records per second, for example 500/s [default: unlimited; with --duration, --count divided by the duration, or
+    /// 100/s if there is no --count].
     #[arg(long, value_name = "R/s", value_parser = rate)]
     rate: Option<u64>,
     /// Stop after this time, for example 5m.
@@ -71,7 +72,7 @@ pub(super) struct ProduceArguments {
     /// Print the Avro schema of the records, and append nothing.
     #[arg(long)]
     print_schema: bool,
-    /// Random seed for the records; their times differ between runs.
+    /// Random seed for the records; timestamps still differ between runs.
     #[arg(long, default_value_t = 7)]
     seed: u64,
     /// Output format.

@@ -31,7 +31,7 @@ const STARTUP_WAIT: Duration = Duration::from_secs(5);
 /// `featuregrid push`
 #[derive(Debug, clap::Args)]
 pub(super) struct PushArguments {
-    /// Source or table, as in the definitions.
+    /// Name of a source or table in the definitions.
     source: String,
     /// The event in the format of the source; `-` reads it from standard input.
     #[arg(required_unless_present_any = ["file", "delete", "events"])]
@@ -48,7 +48,7 @@ pub(super) struct PushArguments {
     /// Feature service to show.
     #[arg(long)]
     service: Option<String>,
-    /// Your id for this push in the decision log of the service.
+    /// An id that identifies this push in the service's decision log.
     #[arg(long, value_name = "ID", requires = "service", conflicts_with = "events")]
     decision_id: Option<String>,
     /// Also show the requested views that do not accept the event, as `push_returns: all` does.
@@ -65,7 +65,8 @@ pub(super) struct PushArguments {
     /// Header of the record; may be repeated.
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<Header>,
-    /// How long to wait for the features, which may take `every` and `wait` for a derived source [default: 5s].
+    /// How long to wait for the features. For a derived source, allow time for its `every` interval and its lookups'
+    /// `wait` [default: 5s].
     #[arg(long, value_name = "TIME", value_parser = super::millis, conflicts_with = "events")]
     deadline: Option<Duration>,
     #[command(flatten)]

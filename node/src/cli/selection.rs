@@ -5,10 +5,10 @@ use featuregrid_training::selection::FeatureSelection;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SelectionArguments {
-    /// Use the features of this feature service, in its order.
+    /// Use this feature service's features, in the order that the service lists them.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "features")]
     pub(super) service: Option<String>,
-    /// Use these features, comma-separated, in this order. VIEW alone stands for all its features.
+    /// Use these features, comma-separated, in this order. A view name alone selects all of the view's features.
     #[arg(long, value_name = "VIEW:FEATURE", value_delimiter = ',')]
     pub(super) features: Vec<String>,
 }

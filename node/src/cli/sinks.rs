@@ -39,7 +39,7 @@ pub(super) struct SinksArguments {
 
 #[derive(Debug, Subcommand)]
 enum SinksCommand {
-    /// Print the record of an entity as JSON, without sending it.
+    /// Print the sink's record for an entity as JSON, without sending it.
     ///
     /// Fields of the event and the prediction are null.
     Show {
@@ -49,7 +49,7 @@ enum SinksCommand {
         #[arg(value_name = "KEY=VALUE")]
         keys: Vec<String>,
     },
-    /// Compare the topic of a sink with the reference implementation.
+    /// Check the records in a sink's topic against the reference implementation.
     ///
     /// Both topics must be complete and fit into memory. Exit code 1 if a record is missing or differs, or is
     /// duplicated despite `exactly_once`.
@@ -63,7 +63,7 @@ enum SinksCommand {
         #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
         kafka_settings: Vec<String>,
     },
-    /// Send a record for every entity, for example to an emptied Redis.
+    /// Send a record for every entity, for example to repopulate an empty Redis.
     Resend {
         /// Name of the sink.
         name: String,

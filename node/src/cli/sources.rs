@@ -39,27 +39,30 @@ enum SourcesCommand {
     /// Reads to the end of the topic if it can, and waits until snapshots, history and sinks contain everything that
     /// was read. Reads continue with growing staleness, and pushes are refused.
     Stop(SourceSelection),
-    /// Resume reading stopped or halted sources, from the topics that the definitions name.
+    /// Resume reading stopped or halted sources, from the topics specified in the definitions.
     ///
     /// The position is found from the content of the last records, so a mirror may have different offsets. State and
     /// history are preserved. The command refuses to lose events without --allow-gap.
     Resume {
         #[command(flatten)]
         selection: SourceSelection,
-        /// Where to continue a topic that lacks the last record: `earliest`, or offsets such as `0=120,1=98` [default:
-        /// the first event that is newer than all processed ones; with --complete, the earliest].
+        /// Where to resume if the topic does not contain the last record that was read: `earliest`, or offsets such as
+        /// `0=120,1=98` [default: the first event that is newer than all processed events, or `earliest` with
+        /// --complete].
         #[arg(long, value_parser = start)]
         at: Option<ResumeStart>,
-        /// Continue even if events are lost. Features have partial coverage until their windows have passed the gap.
+        /// Continue even if events are lost. Features have partial coverage until their windows have moved past the
+        /// gap.
         #[arg(long, conflicts_with = "complete")]
         allow_gap: bool,
         /// Declare that the topic contains exactly the events that have not been read yet.
         #[arg(long)]
         complete: bool,
-        /// Declare that a mirror has, or will get, all records that the old topic has after the stop.
+        /// Declare that the mirror topic contains, or will receive, every record that follows the stop position in the
+        /// old topic.
         #[arg(long)]
         trust_mirror: bool,
-        /// Only show where the sources would continue.
+        /// Only show where the sources would resume.
         #[arg(long)]
         dry_run: bool,
     },

@@ -23,28 +23,28 @@ pub(super) struct SpineArguments {
     /// `tokens`, `token` or `known_at`.
     #[arg(long, required_unless_present = "spine_from")]
     pub(super) spine: Option<PathBuf>,
-    /// Instead of --spine, make one row for each event of this source, with its declared fields.
+    /// Instead of using --spine, create one row for each event in this source, containing the event's declared fields.
     #[arg(long, value_name = "SOURCE", conflicts_with_all = ["spine", "as_of_column"])]
     spine_from: Option<String>,
-    /// Whether the values of a row include its own event [default: exclude].
+    /// Whether a row's values include the event that the row was created from [default: exclude].
     #[arg(long, value_enum, conflicts_with = "spine")]
     own_event: Option<OwnEvent>,
-    /// Make rows only for the events from this time on. Earlier events still contribute to the features.
+    /// Create rows only for events from this time on. Earlier events still contribute to the features.
     #[arg(long, value_name = "TIME", conflicts_with = "spine")]
     from: Option<String>,
-    /// Make rows only for the events before this time.
+    /// Create rows only for events before this time.
     #[arg(long, value_name = "TIME", conflicts_with = "spine")]
     until: Option<String>,
-    /// Make rows only for the events whose fields meet this condition, for example 'amount > 0'.
+    /// Create rows only for events whose fields meet this condition, for example 'amount > 0'.
     #[arg(long = "where", value_name = "CONDITION", conflicts_with = "spine")]
     condition: Option<String>,
-    /// Add a column with a feature over the rolling window that begins at the row's time; may be repeated.
+    /// Add a label column: a feature computed over the rolling window that begins at the row's time; may be repeated.
     ///
     /// The label is null until its source is complete beyond the end of that window.
     #[arg(long = "label", value_name = "NAME=VIEW:FEATURE")]
     pub(super) labels: Vec<String>,
-    /// Time at which the events of the labels end, if that is after the newest one [default: the end of the event
-    /// history, or the newest event in the files].
+    /// Time up to which the label events are complete, if this is later than the newest event [default: the end of the
+    /// event history, or the newest event in the files].
     #[arg(long, value_name = "TIME", requires = "labels")]
     labels_until: Option<String>,
     /// Confirm that no label events are missing in a period, such as a holiday; may be repeated.

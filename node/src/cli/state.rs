@@ -41,7 +41,7 @@ pub(super) struct StateDigestArguments {
     /// Address of a running node.
     #[arg(long, conflicts_with_all = ["config", "definitions", "brokers", "data"])]
     address: Option<String>,
-    /// How long to wait until all records of the log are applied.
+    /// How long to wait until all records in the log are applied.
     #[arg(long, value_parser = duration, default_value = "600s")]
     wait: Duration,
     /// Data folder; without it, a temporary folder is used.

@@ -55,15 +55,16 @@ enum TablesCommand {
         /// Compare the whole source with the table.
         #[arg(long)]
         compare: bool,
-        /// Compare, and load the source despite `max_missing`, `max_rejected` or an unterminated last line.
+        /// Like --compare, but load the source even if it exceeds `max_missing` or `max_rejected`, or a file has no
+        /// final line ending.
         ///
         /// A source with `row_key` needs this if the comparison would delete more than half of its rows.
         #[arg(long)]
         accept: bool,
-        /// Withdraw the stale rows: those whose file is gone, or whose new row is rejected.
+        /// Withdraw stale rows, which are rows whose file was removed or whose replacement was rejected.
         #[arg(long)]
         prune: bool,
-        /// Confirm that a new snapshot has sent all rows again.
+        /// Confirm that all rows have been republished, for example by a new connector snapshot.
         ///
         /// This clears the flags for records that retention has deleted, and for join keys that Debezium has left out.
         #[arg(long)]
@@ -73,7 +74,7 @@ enum TablesCommand {
         /// How long to wait.
         #[arg(long, value_parser = duration, default_value = "60s")]
         wait: Duration,
-        /// Exit with 4 if the source is refused.
+        /// Exit with code 4 if the source is refused.
         #[arg(long)]
         detailed_exit_code: bool,
     },

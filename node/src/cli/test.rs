@@ -26,7 +26,7 @@ pub(super) struct TestArguments {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     variables: VariableArguments,
-    /// Write the computed values into the cases, where expected ones are blank or differ.
+    /// Update the test cases: replace blank or differing expected values with the computed values.
     #[arg(long)]
     update: bool,
     /// Also write the results to this file, as JUnit XML.

@@ -46,7 +46,7 @@ pub(super) struct TrainingSetArguments {
     /// Definitions: files (YAML) or folders.
     #[arg(required = true)]
     definitions: Vec<PathBuf>,
-    /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
+    /// Event files (JSON, CSV or Parquet) or folders, or a cluster's object store that contains its event history.
     ///
     /// With several sources write SOURCE=FILE. Files are local or in a bucket (s3://, gs://, az://). An object store is
     /// s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources; TABLE=FILE then replaces that table's
@@ -55,44 +55,45 @@ pub(super) struct TrainingSetArguments {
     events: Vec<String>,
     #[command(flatten)]
     rows: SpineArguments,
-    /// File to write, local or in a bucket (s3://, gs://, az://): the rows of the spine with their features.
+    /// File to write, local or in a bucket (s3://, gs://, az://). The file contains the spine rows with their features.
     ///
     /// The file extension selects the format: .parquet, .csv, .tsv, .jsonl, or .arrows for an Arrow stream. Note that
     /// `-o json` writes JSON lines to a file called `json`; for a result in JSON on stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
-    /// Feature views to compute, comma-separated [default: all whose join keys are in the spine].
+    /// Feature views to compute, comma-separated [default: all views whose join keys are in the spine].
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["service", "features"])]
     views: Vec<String>,
     #[command(flatten)]
     selection: SelectionArguments,
     #[command(flatten)]
     variables: VariableArguments,
-    /// Leave out the statuses and the flags, so that only values follow the columns of the spine.
+    /// Omit the statuses and flags, so that the output contains only the spine columns and the feature values.
     #[arg(long)]
     no_status: bool,
-    /// How Parquet stores the lists of `last_n`, `top_k` and similar operators. Sequences and all other lists are
-    /// native.
+    /// How to store the lists from `last_n`, `top_k` and similar operators in Parquet (sequences and all other lists
+    /// are always native).
     #[arg(long, value_enum, default_value = "json")]
     lists: ListForm,
-    /// In CSV, put an apostrophe before each text that a spreadsheet would run as a formula, such as =1+1.
+    /// In CSV, put an apostrophe before any text value that a spreadsheet would run as a formula, such as =1+1.
     #[arg(long)]
     escape_formulas: bool,
-    /// Events to include [default: as-known; with --spine-from, as-happened if no event has an arrival time].
+    /// Events to include [default: as-known, or as-happened if you use --spine-from and no event has an arrival time].
     #[arg(long, value_enum)]
     known: Option<KnownArgument>,
     #[command(flatten)]
     files: EventFileArguments,
-    /// Compare every value, status and flag with served ones (JSON lines in the order of the spine).
+    /// Compare every value, status and flag with the served results in this file (JSON lines, in spine order).
     #[arg(long, conflicts_with = "labels")]
     compare: Option<PathBuf>,
     /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
     report: ReportFormat,
-    /// What to do with rows that are newer than the event history. Event files are not checked.
+    /// What to do with rows that are newer than the event history (event files are not checked).
     #[arg(long, value_enum, default_value = "auto")]
     incomplete: IncompletePolicy,
-    /// Continue even if event history files are missing. Windows that reach them have partial_coverage.
+    /// Continue even if event history files are missing. Windows that overlap the missing files are flagged
+    /// partial_coverage.
     #[arg(long)]
     allow_gap: bool,
     /// How long to wait until the event history covers all rows, for example 10m.

@@ -26,7 +26,8 @@ pub(super) struct UpgradeArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How long to wait until the level takes effect, and then for tables that are loaded from topics.
+    /// How long to wait for the level to take effect, and then for table loaders to check their topics for missed
+    /// records.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
     /// Output format.

@@ -9,7 +9,7 @@ pub(super) struct VariableArguments {
     /// Set a variable in the definitions; may be repeated, and overrides --vars.
     #[arg(long = "var", value_name = "NAME=VALUE")]
     assignments: Vec<String>,
-    /// YAML file with values of variables; may be repeated.
+    /// YAML file with variable values; may be repeated.
     #[arg(long = "vars", value_name = "FILE")]
     variable_files: Vec<PathBuf>,
 }
@@ -19,7 +19,7 @@ pub(super) struct VariableArguments {
 pub(super) struct OwnerArguments {
     #[command(flatten)]
     pub(super) variables: VariableArguments,
-    /// Treat the files as covering only their owner's objects; other owners' objects are unchanged.
+    /// Limit the scope to the objects of the owner declared in the files; other owners' objects are unchanged.
     #[arg(long)]
     pub(super) only: bool,
 }

@@ -107,7 +107,8 @@ const LEVEL_FIVE: [FunctionSpec; 2] = [
         &[ParameterKind::Text, ParameterKind::Whole],
         ValueType::Text,
         CallLowering::Plain(&ExpressionFunction::Truncate),
-        "the whole characters that fit into this many bytes; invalid if negative, or if the result is above 4 KiB",
+        "shortens the text to at most the given number of bytes, without splitting a character; invalid if that number \
+         is negative or the result exceeds 4 KiB",
     )
     .since(FormatLevel::FIVE),
     plain(
@@ -115,7 +116,8 @@ const LEVEL_FIVE: [FunctionSpec; 2] = [
         &[ParameterKind::Feature],
         ValueType::Int,
         CallLowering::Flags,
-        "sum of the feature's flags: 1 `rounded`, 2 `inexact_input`, 4 `partial_coverage`; only in `derived`",
+        "sum of the feature's flags, where `rounded` is 1, `inexact_input` is 2 and `partial_coverage` is 4; available \
+         only in `derived`",
     )
     .null("never null")
     .since(FormatLevel::FIVE),
@@ -149,25 +151,30 @@ const BASIC: [FunctionSpec; 36] = {
             &[Number],
             ValueType::Int,
             Plain(&ExpressionFunction::Floor),
-            "largest integer that is not above the argument",
+            "largest integer that is less than or equal to the argument",
         ),
         plain(
             "ceil",
             &[Number],
             ValueType::Int,
             Plain(&ExpressionFunction::Ceiling),
-            "smallest integer that is not below the argument",
+            "smallest integer that is greater than or equal to the argument",
         ),
-        floats("log", &[Number], &ExpressionFunction::Log, "natural logarithm; invalid for 0 and below"),
+        floats(
+            "log",
+            &[Number],
+            &ExpressionFunction::Log,
+            "natural logarithm; invalid if the argument is 0 or negative",
+        ),
         floats("exp", &[Number], &ExpressionFunction::Exp, "e to the power of the argument"),
-        floats("sqrt", &[Number], &ExpressionFunction::SquareRoot, "square root; invalid below 0"),
+        floats("sqrt", &[Number], &ExpressionFunction::SquareRoot, "square root; invalid if the argument is negative"),
         floats("pow", &[Number, Number], &ExpressionFunction::Power, "first argument to the power of the second"),
         plain(
             "int",
             &[NumberOrText],
             ValueType::Int,
             CallLowering::Convert,
-            "rounds half to even; invalid if a text is not a number",
+            "nearest integer, with ties rounded to even; invalid for text that is not a number",
         ),
         FunctionSpec {
             returns: ReturnType::Digits,
@@ -176,7 +183,8 @@ const BASIC: [FunctionSpec; 36] = {
                 &[NumberOrText, Digits],
                 ValueType::Int,
                 CallLowering::Convert,
-                "rounds half to even, to this number of decimal places; a quotient is exact before it is rounded",
+                "rounds to `digits` decimal places, with ties rounded to even; a quotient is computed exactly before \
+                 it is rounded",
             )
         },
         plain("float", &[NumberOrText], ValueType::Float, CallLowering::Convert, "nearest float").alias("double"),
@@ -193,25 +201,37 @@ const BASIC: [FunctionSpec; 36] = {
             &[Text],
             ValueType::Timestamp,
             CallLowering::Convert,
-            "parses an RFC 3339 timestamp; null if the text is not one",
+            "parses an RFC 3339 timestamp; null if the text is not a valid timestamp",
         ),
-        plain("lower", &[Text], ValueType::Text, Plain(&ExpressionFunction::Lower), "changes A to Z to lower case")
-            .alias("lowerAscii"),
-        plain("upper", &[Text], ValueType::Text, Plain(&ExpressionFunction::Upper), "changes a to z to upper case")
-            .alias("upperAscii"),
+        plain(
+            "lower",
+            &[Text],
+            ValueType::Text,
+            Plain(&ExpressionFunction::Lower),
+            "converts the ASCII letters A-Z to lowercase",
+        )
+        .alias("lowerAscii"),
+        plain(
+            "upper",
+            &[Text],
+            ValueType::Text,
+            Plain(&ExpressionFunction::Upper),
+            "converts the ASCII letters a-z to uppercase",
+        )
+        .alias("upperAscii"),
         plain(
             "trim",
             &[Text],
             ValueType::Text,
             Plain(&ExpressionFunction::Trim),
-            "removes spaces, tabs and line ends from both ends",
+            "removes leading and trailing spaces, tabs and line breaks",
         ),
         plain(
             "size",
             &[ParameterKind::TextOrList],
             ValueType::Int,
             Plain(&ExpressionFunction::Size),
-            "number of characters, or of items",
+            "number of characters in the text, or number of items in the list",
         ),
         plain(
             "contains",
@@ -241,14 +261,15 @@ const BASIC: [FunctionSpec; 36] = {
             &[Text, Pattern],
             ValueType::Bool,
             CallLowering::Matches,
-            "whether the regular expression matches a part of the text, in linear time; classes and `(?i)` cover ASCII only",
+            "whether the regular expression matches any part of the text; runs in linear time; character classes and \
+             `(?i)` apply only to ASCII",
         ),
         plain(
             "capture",
             &[Text, Pattern],
             ValueType::Text,
             CallLowering::Capture,
-            "the part of the text that the first group `(...)` of the pattern matches; null without a match",
+            "the text matched by the pattern's first group `(...)`; null if there is no match",
         )
         .since(FormatLevel::TWO),
         plain(
@@ -259,22 +280,35 @@ const BASIC: [FunctionSpec; 36] = {
             "event time; not available in derived features",
         )
         .null("never null"),
-        plain("as_of", &[], ValueType::Timestamp, CallLowering::AsOf, "evaluation time; only in joined views")
-            .null("never null"),
+        plain(
+            "as_of",
+            &[],
+            ValueType::Timestamp,
+            CallLowering::AsOf,
+            "evaluation time; available only in joined views",
+        )
+        .null("never null"),
         zoned("hour_of_day", ValueType::Int, Calendar(DatePart::Hour), "0 to 23"),
         zoned("day_of_week", ValueType::Int, Calendar(DatePart::Weekday), "1 (Monday) to 7"),
         zoned("day_of_month", ValueType::Int, Calendar(DatePart::Day), "1 to 31"),
         zoned("month", ValueType::Int, Calendar(DatePart::Month), "1 to 12"),
-        zoned("year", ValueType::Int, Calendar(DatePart::Year), "for example 2026"),
+        zoned("year", ValueType::Int, Calendar(DatePart::Year), "calendar year, such as 2026"),
         zoned("is_weekend", ValueType::Bool, CallLowering::IsWeekend, "whether the day is Saturday or Sunday"),
-        plain("one_hot", &[Same, Same], ValueType::Int, CallLowering::OneHot, "1 if both arguments are equal, else 0")
-            .null("0"),
+        plain(
+            "one_hot",
+            &[Same, Same],
+            ValueType::Int,
+            CallLowering::OneHot,
+            "1 if the two arguments are equal, otherwise 0",
+        )
+        .null("0"),
         plain(
             "bucketize",
             &[Number, Ascending],
             ValueType::Int,
             CallLowering::Bucketize,
-            "number of bounds that are not above the first argument; bounds must ascend",
+            "how many of the bounds in the list are less than or equal to the first argument; the bounds must be in \
+             ascending order",
         ),
         plain(
             "hash",
@@ -431,7 +465,7 @@ impl FunctionSpec {
 /// The table of the documentation, in Markdown.
 #[must_use]
 pub fn markdown() -> String {
-    let mut table = "| function | result | for null |\n|---|---|---|\n".to_owned();
+    let mut table = "| function | result | null handling |\n|---|---|---|\n".to_owned();
     for entry in all() {
         let alias = entry.alias.map_or(String::new(), |alias| format!(" (CEL: `{alias}`)"));
         table += &format!("| `{}`{alias} | {} | {} |\n", entry.signature(), entry.description, entry.null);

@@ -10,7 +10,8 @@ use crate::model::{ModelBounds, explore};
 /// Bounds of the model.
 #[derive(Debug, clap::Args)]
 pub struct ModelArguments {
-    /// Number of faults: lost or late requests, replies and messages, pauses, disconnections, false alarms.
+    /// Number of faults. A fault is a pause, a disconnection, a false alarm, or a lost or late request, reply or
+    /// message.
     #[arg(long, default_value_t = 1)]
     troubles: u8,
     /// Number of planned moves.
@@ -22,16 +23,16 @@ pub struct ModelArguments {
     /// Number of commits of new state.
     #[arg(long, default_value_t = 0)]
     news: u8,
-    /// Number of processes; each after the second one replaces a process that ended on its node.
+    /// Number of processes; after the first two, each process replaces one that has exited on the same node.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(2..=8))]
     processes: u8,
     /// Time step, in milliseconds.
     #[arg(long, default_value_t = 700, value_parser = clap::value_parser!(u16).range(1..))]
     tick_ms: u16,
-    /// Format level of the cluster; below 3, leases are renewed by writing.
+    /// Format level of the cluster; below level 3, nodes renew their leases by writing to the object store.
     #[arg(long, default_value_t = FormatLevel::NEWEST.0, value_parser = clap::value_parser!(u32).range(1..=i64::from(FormatLevel::NEWEST.0)))]
     level: u32,
-    /// Stop after this many states; each takes about 2 KB while it waits to be visited.
+    /// Stop after this many states; each state uses about 2 KB of memory until it is visited.
     #[arg(long, default_value_t = 10_000_000)]
     states_max: usize,
     /// Enable a known bug; needs a build with `--features plants`.

@@ -20,7 +20,7 @@ pub struct ShrinkArguments {
     /// File to which the smaller plan is written.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Stop after this many runs, with the best plan so far.
+    /// Stop after this many runs, and keep the best plan found so far.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     /// Enable a known bug; needs a build with `--features plants`.

@@ -9,13 +9,13 @@ use crate::scenarios::random::{self, ClusterSize};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SizeArguments {
-    /// Number of nodes of a random scenario [default: 3 or 4].
+    /// Number of nodes in a random scenario [default: 3 or 4].
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=128))]
     nodes: Option<u32>,
-    /// Number of ranges of a random scenario, a power of two [default: 8].
+    /// Number of ranges in a random scenario, a power of two [default: 8].
     #[arg(long, value_parser = parse_ranges)]
     ranges: Option<u32>,
-    /// Number of partitions of a random scenario [default: 2 to 4].
+    /// Number of partitions in a random scenario [default: 2 to 4].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
     partitions: Option<u32>,
     /// Number of replicas of each range in a random scenario [default: 1 to 3].

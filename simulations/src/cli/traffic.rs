@@ -18,7 +18,7 @@ pub struct TrafficArguments {
     /// Number of partitions.
     #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u32).range(1..=256))]
     partitions: u32,
-    /// Events for each node and second.
+    /// Events per second for each node.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=2_000))]
     rate: u32,
     /// Length of the load, in simulated seconds.

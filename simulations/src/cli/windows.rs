@@ -21,7 +21,7 @@ pub struct WindowsArguments {
     /// Seed; equal seeds give the same run and trace hash in every build.
     #[arg(long, value_parser = parse_number, default_value = "0")]
     seed: u64,
-    /// Run only this case of the seed, as printed with a difference.
+    /// Run only this case for the seed; the case number is printed when a difference is found.
     #[arg(long, conflicts_with = "compare")]
     case: Option<u64>,
     /// Enable a known bug; needs a build with `--features plants`.

@@ -21,7 +21,8 @@ pub struct WindowType {
 const DECAY: WindowType = WindowType {
     name: "half-life",
     syntax: "half_life: 1m",
-    contents: "all events before `t`, weighted by age: half after 1m, dropped after 48 half-lives",
+    contents: "all events before `t`, weighted by age; an event's weight halves every 1m, and the event is dropped \
+        after 48 half-lives",
     has_length: false,
 };
 
@@ -29,7 +30,8 @@ const DECAY: WindowType = WindowType {
 const LAST: WindowType = WindowType {
     name: "last events",
     syntax: "window: last 10",
-    contents: "the last 10 events before `t` that the feature counts; with `last 10 within 30d`, only those of the last 30d",
+    contents: "the last 10 events before `t` that the feature includes; `last 10 within 30d` considers only events \
+        from the last 30d",
     has_length: false,
 };
 
@@ -41,25 +43,27 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "rolling",
         syntax: "window: 5m",
-        contents: "the last 5m; the start is rounded down to the hop",
+        contents: "the last 5m; the start is rounded down to a multiple of the hop, the step by which the window \
+            advances",
         has_length: true,
     },
     WindowType {
         name: "rolling, without current event",
         syntax: "window: 5m, exclude_current: true",
-        contents: "the same at `t - 1us`: leaves out the event that triggered the read",
+        contents: "the same window evaluated at `t - 1us`, which excludes the event that triggered the read",
         has_length: true,
     },
     WindowType {
         name: EXACT,
         syntax: "window: 5m, hop: exact",
-        contents: "the last 5m to the microsecond, if at most 256 events lie in the hop around the start",
+        contents: "the last 5m to the microsecond, provided that the hop in which the window starts contains at most \
+            256 events",
         has_length: true,
     },
     WindowType {
         name: "rolling, with offset",
         syntax: "window: 5m, offset: 10m",
-        contents: "the 5m that ended 10m ago; start and end are rounded down to the hop",
+        contents: "the 5m that ended 10m ago; the start and end are rounded down to a multiple of the hop",
         has_length: true,
     },
     WindowType {
@@ -83,31 +87,31 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "series",
         syntax: "windows: [series 1m count 3]",
-        contents: "the last three complete minutes, one result each",
+        contents: "the last three complete minutes, with one result for each minute",
         has_length: true,
     },
     WindowType {
         name: "calendar hour",
         syntax: "window: calendar hour Europe/Berlin",
-        contents: "the current hour of that time zone up to `t`",
+        contents: "the current hour in that time zone, up to `t`",
         has_length: false,
     },
     WindowType {
         name: "calendar hour, last",
         syntax: "window: calendar hour Europe/Berlin last",
-        contents: "the hour before",
+        contents: "the previous hour",
         has_length: false,
     },
     WindowType {
         name: "calendar day",
         syntax: "window: calendar day Europe/Berlin",
-        contents: "the current day of that time zone up to `t`",
+        contents: "the current day in that time zone, up to `t`",
         has_length: false,
     },
     WindowType {
         name: "calendar day, last",
         syntax: "window: calendar day Europe/Berlin last",
-        contents: "the day before, which has 23 to 25 hours",
+        contents: "the previous day, which can be 23 to 25 hours long",
         has_length: false,
     },
     WindowType {
@@ -119,7 +123,7 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "calendar week, last",
         syntax: "window: calendar week Europe/Berlin last",
-        contents: "the week before, Monday to Sunday",
+        contents: "the previous week, Monday to Sunday",
         has_length: false,
     },
     WindowType {
@@ -131,25 +135,26 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "calendar month, last",
         syntax: "window: calendar month Europe/Berlin last",
-        contents: "the month before",
+        contents: "the previous month",
         has_length: false,
     },
     WindowType {
         name: "session",
         syntax: "window: session 1m within 10m",
-        contents: "the current session: events at most 1m apart, the last one at most 1m before `t`; looks back 10m",
+        contents: "the current session, whose events are at most 1m apart and whose last event is at most 1m before \
+            `t`; only the last 10m are considered",
         has_length: false,
     },
     WindowType {
         name: "session, last",
         syntax: "window: session 1m within 10m last",
-        contents: "the last closed session: its last event is more than 1m before `t`",
+        contents: "the most recent closed session, that is, one whose last event is more than 1m before `t`",
         has_length: false,
     },
     WindowType {
         name: "lifetime",
         syntax: "window: lifetime",
-        contents: "all events before `t`; in a view with a `ttl`, the rolling window of that length",
+        contents: "all events before `t`; in a view with a `ttl`, a rolling window whose length is the `ttl`",
         has_length: false,
     },
     LAST,

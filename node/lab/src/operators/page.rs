@@ -21,25 +21,34 @@ const ZONES: [&str; 4] = ["UTC", "Europe/Berlin", "Asia/Kolkata", "Asia/Kathmand
 const INTRODUCTION: &str = "\
 # Operators and windows
 
-This page lists all aggregation operators and window types. `featuregrid ops` prints it. Other pages have the rules of
-[aggregation functions](aggregates.md), [time decay and anomalies](decay.md), [windows](windows.md) and
-[sessions](sessions.md).
+This page lists all aggregation operators and window types. You can also print it with `featuregrid ops`. For the
+detailed rules, see the pages on [aggregation functions](aggregates.md), [time decay and anomalies](decay.md),
+[windows](windows.md) and [sessions](sessions.md).
 
 ## Operators
 
-`n` is at most 1,024, and `k` at most `exact_up_to`. `baseline` is a window or, for example, `decay 1h`. Results do
-not depend on the order in which events arrive.
+The first column shows each operator with its parameters. `n` can be at most 1,024, and `k` can be at most
+`exact_up_to`. `baseline` is either a window or a half-life, such as `decay 1h`. Results do not depend on the order in
+which events arrive.
+
+An entity stores a partial aggregate, called a [*tile*](#tiles), for each time interval that contains events.
 
 | operator | input | result | without events | state per tile | bytes per tile | exactness |
 |---|---|---|---|---|---|---|
 ";
 
 const STATE_OF_TILES: &str = "
-An entity stores a *tile* for each interval that contains events (see [Tiles](#tiles)). Features with the same input
-share this state: `mean` next to `sum` needs no more memory. The sizes hold for `n` and `k` of 3, a window as
-`baseline`, counts of 32 bits and sums of 64 bits. Tiles grow for larger numbers, so sums do not overflow. Tiles of
-numbers also count the invalid ones. Lists, distinct values, distributions and counts per value have a size limit that
-depends only on the events; each stored text adds up to `max_text_bytes`.
+Features with the same input share their tile state. For example, adding a `mean` of the same field as an existing `sum`
+uses no extra memory.
+
+The sizes in the table assume that `n` and `k` are 3, that `baseline` is a window, and that counts fit in 32 bits and
+sums in 64 bits. Tiles grow to accommodate larger numbers, so sums do not overflow. A tile with numeric input also
+counts how many inputs were invalid.
+
+Lists, distinct values, distributions and counts per value vary in size. Their size is bounded, and depends only on the
+events. Each stored text value requires up to `max_text_bytes` additional bytes.
+
+The next table shows how each kind of state is combined when tiles are merged.
 
 | state | how two tiles are merged |
 |---|---|
@@ -52,18 +61,19 @@ const TILES: &str = "
 | window | length of a tile |
 |---|---|
 | rolling | the hop |
-| tumbling, series, hopping | the length of the window, or its `every` |
+| tumbling, series, hopping | the window length or, for a hopping window, its `every` interval |
 | calendar | see the next table |
 | session | [at most the gap](sessions.md#how-far-back) |
 | half-life | the half-life |
-| lifetime, last events | one total for the whole past; with a `ttl` or `within`, the hop |
+| lifetime, last events | a single tile covers all past events; with a `ttl` or `within`, the tile length is the hop |
 
-Windows begin and end between tiles. Only exact windows can end inside a tile: they use separate tiles, which store up
-to 256 single events each.
+Windows begin and end at tile boundaries. The exception is an exact window (`hop: exact`), whose boundary can fall
+inside a tile. Exact windows therefore use separate tiles, each of which stores up to 256 individual events.
 
-Calendar quarters and years have tiles of their own. Those that are old enough are as long as a quarter.
+Calendar quarters and years also use separate tiles. Older events are stored in tiles that each span a whole quarter.
 
-The next table shows the largest number of tiles of the other calendar windows. Their default time zone is UTC.
+For the other calendar windows, the next table shows the maximum number of tiles in various time zones. The default time
+zone is UTC.
 
 | time zone | length of a tile | hour | day | week | month | month, last |
 |---|---|---|---|---|---|---|
@@ -74,13 +84,14 @@ const COMBINATIONS: &str = "
 
 Every operator works with every window type, except:
 
-- `rate` needs a window with a fixed length: not lifetime, session, calendar or last events.
-- The `decayed_` operators take a half-life, and only they do.
+- `rate` requires a fixed-length window, so it does not support lifetime, session, calendar or last-events windows.
+- The `decayed_` operators require a half-life instead of a window. No other operator accepts a half-life.
 - `anomaly_count` and `anomaly_rate` do not support exact windows.
-- `min_by` and `max_by` do not support last events.
+- `min_by` and `max_by` do not support last-events windows.
 
-With last events, the state of every operator is the last `n` events per tile. `featuregrid ops --verify` starts a node
-and tests every combination.
+With a last-events window such as `last 10`, each tile stores its last 10 events, regardless of the operator.
+
+`featuregrid ops --verify` starts a node and tests every combination.
 ";
 
 /// Returns the page. Its last line is a comment with the number of operators, window types and combinations.
@@ -176,7 +187,8 @@ fn tiles() -> String {
 
     let _ = writeln!(
         text,
-        "\nAn entity of a view can have at most {TILES_MAX} tiles. `featuregrid validate` prints the tiles and bytes of each view."
+        "\nA view can store at most {TILES_MAX} tiles per entity. `featuregrid validate` prints the number of\n\
+         tiles and bytes for each view."
     );
     text
 }

@@ -15,8 +15,8 @@ pub use descriptor::{MetricDescriptor, MetricKind};
 pub const EVENTS_INGESTED: MetricDescriptor = counter(
     "featuregrid_events_ingested_total",
     &["source", "outcome"],
-    "Records read, by outcome: routed, unmatched, tombstone, late or dead_lettered; a record that is read again \
-     counts once",
+    "Records read, by outcome: routed, unmatched, tombstone, late or dead_lettered; a record that is read again is \
+     counted only once",
 );
 /// Dead letters by reason.
 pub const EVENTS_REJECTED: MetricDescriptor = counter(
@@ -28,7 +28,8 @@ pub const EVENTS_REJECTED: MetricDescriptor = counter(
 pub const FIELDS_BAD: MetricDescriptor = counter(
     "featuregrid_fields_bad_total",
     &["source", "field"],
-    "Records in which a needed field had the wrong type, was out of range, or lost digits for lack of a type",
+    "Records in which a field that the definitions use had the wrong type, was out of range, or lost digits because it \
+     has no declared type",
 );
 /// Numbers that lost digits.
 pub const FIELDS_ROUNDED: MetricDescriptor = counter(
@@ -47,19 +48,20 @@ pub const FIELDS_ABSENT: MetricDescriptor = counter(
 pub const EVENTS_LATE: MetricDescriptor = counter(
     "featuregrid_events_late_total",
     &["source", "action"],
-    "Late records by late_policy of the source: dead_letter, side_output or drop",
+    "Late records, by the source's late_policy: dead_letter, side_output or drop",
 );
 /// Written dead letters.
 pub const DEAD_LETTERS_WRITTEN: MetricDescriptor = counter(
     "featuregrid_dead_letters_written_total",
     &["source", "reason"],
-    "Dead letters and late records written to the dead-letter topic or file; one that is written again after a \
-     crash counts again",
+    "Dead letters and late records written to the dead-letter topic or file; a record that is rewritten after a crash \
+     is counted again",
 );
 pub const DEAD_LETTER_ENTRIES: MetricDescriptor = counter(
     "featuregrid_dead_letter_entries_total",
     &[],
-    "Entries inserted into the dead-letter file, each with a batch of dead letters, or records sent to their topic",
+    "Writes to dead-letter storage: entries in the dead-letter file (each contains a batch of dead letters), or \
+     records in the dead-letter topic",
 );
 /// Rows of a view.
 pub const VIEW_ROWS: MetricDescriptor = counter(
@@ -72,30 +74,31 @@ pub const VIEW_CPU: MetricDescriptor = MetricDescriptor {
     ..counter(
         "featuregrid_view_cpu_seconds_total",
         &["view", "work"],
-        "CPU time of a view by work: ingest (its filters, expressions and windows) or read. Estimated from a sample \
-         of one in 512 rows and entities",
+        "CPU time spent on a view, by type of work: ingest (the view's filters, expressions and windows) or read. \
+         Estimated from a sample of one in 512 rows and entities",
     )
 };
 /// Freshness.
 pub const EVENT_TO_FEATURE: MetricDescriptor = seconds(
     "featuregrid_event_to_feature_seconds",
     &[],
-    "Time from an event's timestamp until reads of this node see it; events that were in the log at startup are not \
-     measured",
+    "Time from an event's timestamp until reads on this node include the event; events that were in the log at startup \
+     are not measured",
 );
 /// Time per stage.
 pub const STAGE: MetricDescriptor = seconds(
     "featuregrid_stage_seconds",
     &["stage"],
-    "Time of one batch in a stage: queue (append to the log until poll), decode, route (frames to all shards), \
-     fold (consecutive frames in one shard), visible (from the start of the hand-over until reads see the frame), \
-     read (shards answer), snapshot (one slice, also of a switch), activate (evicted entities are read from disk)",
+    "Time that one batch spends in a stage. The stages are queue (from the append to the log until the poll), decode, \
+     route (sending frames of rows to all shards), fold (applying consecutive frames in one shard), visible (from \
+     dispatching a frame until reads include it), read (the shards answering a read), snapshot (one slice of a \
+     snapshot, or of the switch after a backfill) and activate (loading evicted entities from disk)",
 );
 /// Reads.
 pub const READ: MetricDescriptor = seconds(
     "featuregrid_read_seconds",
     &["api", "outcome"],
-    "Time of a read by API (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
+    "Read latency, by API (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
 );
 /// Reads rejected by admission control.
 pub const READS_REFUSED: MetricDescriptor = counter(
@@ -116,7 +119,7 @@ pub const REPLY_BYTES: MetricDescriptor = MetricDescriptor {
 pub const PUSH: MetricDescriptor = seconds(
     "featuregrid_push_seconds",
     &["outcome"],
-    "Time from a push until reads see its event, with the same outcomes as for reads",
+    "Time from a push until reads include its event; the outcomes are the same as for reads",
 );
 /// Requests with events over HTTP.
 pub const HTTP_EVENT_REQUESTS: MetricDescriptor = counter(
@@ -129,8 +132,8 @@ pub const HTTP_EVENT_REQUESTS: MetricDescriptor = counter(
 pub const HTTP_EVENTS: MetricDescriptor = counter(
     "featuregrid_http_events_total",
     &["sender", "kind"],
-    "Events of the acknowledged requests, by kind: valid, invalid (a dead letter) or without_id (valid, but lacks \
-     the event_id of its source)",
+    "Events in acknowledged requests to /events/SOURCE, by kind: valid, invalid (a dead letter) or without_id (valid, \
+     but lacks the event_id of its source)",
 );
 /// Calls by client library.
 pub const REQUESTS: MetricDescriptor = counter(
@@ -144,17 +147,13 @@ pub const FEATURE_STATUS: MetricDescriptor =
 /// Age of a view's newest event.
 pub const FEATURE_FRESHNESS: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
-    ..gauge(
-        "featuregrid_feature_freshness_seconds",
-        &["view"],
-        "Age of the newest event timestamp of the view's source",
-    )
+    ..gauge("featuregrid_feature_freshness_seconds", &["view"], "Age of the newest event in the view's source")
 };
 /// Lag.
 pub const CONSUMER_LAG: MetricDescriptor = gauge(
     "featuregrid_consumer_lag_records",
     &["topic", "partition"],
-    "Offsets between the next record to apply and the end of the partition",
+    "Number of offsets between the next record to apply and the end of the partition",
 );
 /// Halted partitions.
 pub const PARTITIONS_HALTED: MetricDescriptor =
@@ -162,18 +161,19 @@ pub const PARTITIONS_HALTED: MetricDescriptor =
 pub const SCHEMAS: MetricDescriptor = gauge(
     "featuregrid_schemas",
     &["state"],
-    "Stored schema ids that the node has seen: known, unknown (their records are dead letters), or in conflict with \
-     the registry",
+    "Stored schema ids that the node has seen, by state: known, unknown (their records become dead letters), or in \
+     conflict with the registry",
 );
 pub const OBSTACLE: MetricDescriptor = gauge(
     "featuregrid_obstacle",
     &["cause"],
-    "1 while the node is waiting for something; `featuregrid status` and /readyz show the details",
+    "1 while an obstacle is blocking an operation; `featuregrid status` and /readyz show the details",
 );
 pub const TASK_FAILURES: MetricDescriptor = counter(
     "featuregrid_task_failures_total",
     &["task"],
-    "Panics and errors in background tasks. Each one restarts its task or stops the node; the log shows the reason",
+    "Panics and errors in background tasks. Each failure either restarts the task or stops the node; the log shows the \
+     reason",
 );
 /// Paused ingest.
 pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
@@ -189,7 +189,8 @@ pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
 pub const CONSUMPTION_PAUSED: MetricDescriptor = gauge(
     "featuregrid_consumption_paused",
     &[],
-    "1 while ingest is paused because entity state has reached its budget, or the process its limit",
+    "1 while ingest is paused because entity state has reached the memory budget, or the process has reached its \
+     memory limit",
 );
 /// Size of entity state.
 pub const STATE_BYTES: MetricDescriptor = MetricDescriptor {
@@ -199,7 +200,11 @@ pub const STATE_BYTES: MetricDescriptor = MetricDescriptor {
 /// Limit of entity state.
 pub const MEMORY_BUDGET: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
-    ..gauge("featuregrid_memory_budget_bytes", &[], "Bytes of entity state in memory at which ingest pauses")
+    ..gauge(
+        "featuregrid_memory_budget_bytes",
+        &[],
+        "Limit for entity state in memory; ingest pauses when the limit is reached",
+    )
 };
 /// The values of the label `use`.
 pub const MEMORY_USES: [&str; 5] = ["entities", "index", "frames", "snapshots", "other"];
@@ -209,8 +214,8 @@ pub const MEMORY: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_memory_bytes",
         &["use"],
-        "Memory of the process by use: entities, index (with event ids and evicted entities), frames (rows buffered \
-         for other nodes), snapshots (waiting for upload) or other",
+        "Process memory by use: entities, index (including event ids and evicted entities), frames (rows buffered for \
+         other nodes), snapshots (waiting for upload) or other",
     )
 };
 /// Limit of the process.
@@ -222,7 +227,7 @@ pub const MEMORY_NEEDED: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_memory_needed_bytes",
         &[],
-        "The memory limit that the node needs while it is waiting for memory; otherwise 0",
+        "While the node is waiting for memory, the memory limit that it needs; otherwise 0",
     )
 };
 /// Entities.
@@ -241,7 +246,7 @@ pub const MEMBERS: MetricDescriptor = gauge(
 pub const PARTITIONS: MetricDescriptor = gauge(
     "featuregrid_partitions",
     &["reader"],
-    "Partitions by reader: self, or other if another node reads the partition and sends the rows",
+    "Partitions by reader: self (this node reads the partition) or other (another node reads it and forwards the rows)",
 );
 /// Key ranges.
 pub const RANGES: MetricDescriptor = gauge(
@@ -264,8 +269,8 @@ pub const EFFECTS_REFUSED: MetricDescriptor = counter(
 pub const FEED_EVENTS: MetricDescriptor = counter(
     "featuregrid_feed_events_total",
     &["kind"],
-    "Events of the replication feed, such as frames sent, gaps, nacks, replays of the log, joins of new replicas, and \
-     mismatches with a log reader",
+    "Events in the replication feed, which forwards rows between nodes. Examples are frames sent, gaps, nacks, log \
+     replays, new replicas joining, and mismatches with a log reader",
 );
 /// Pause during a transfer.
 pub const MOVE_PAUSE: MetricDescriptor = MetricDescriptor {
@@ -273,19 +278,22 @@ pub const MOVE_PAUSE: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_move_pause_seconds",
         &[],
-        "Longest time so far for which a range had no owner while it moved away from this node; reads and ingest \
-         continue meanwhile",
+        "Longest time that any range has been without an owner while moving away from this node; reads and ingest \
+         continue during this time",
     )
 };
 /// Epochs.
 pub const RANGE_EPOCH: MetricDescriptor = gauge(
     "featuregrid_range_epoch",
     &[],
-    "Largest epoch of the owned ranges; each change of owner raises the epoch of a range",
+    "Highest epoch among the ranges that this node owns; a range's epoch increases each time its owner changes",
 );
 /// Lease.
-pub const LEASE_VALID: MetricDescriptor =
-    gauge("featuregrid_lease_valid", &[], "1 while the lease of the node is valid; restart the node if it stays 0");
+pub const LEASE_VALID: MetricDescriptor = gauge(
+    "featuregrid_lease_valid",
+    &[],
+    "1 while the node's lease is valid; restart the node if the value stays at 0",
+);
 pub const LEASE_ASKED: MetricDescriptor = counter(
     "featuregrid_lease_asked_total",
     &[],
@@ -307,19 +315,20 @@ pub const MERGED_TILES: MetricDescriptor = counter(
 pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
     "featuregrid_retractions_unmatched_total",
     &[],
-    "Changed rows whose earlier version was not in a view; if above 0, that view is incorrect",
+    "Row changes for which a view did not contain the row's previous version; a value above 0 means that the view is \
+     incorrect",
 );
 pub const PARTITION_COPIES: MetricDescriptor = counter(
     "featuregrid_partition_copies_total",
     &["source"],
-    "Duplicate events that arrived in a different partition and are counted twice; sampled, and incremented once for \
-     each key of the event",
+    "Duplicate events that were counted twice because the copies arrived in different partitions. Duplicates are \
+     detected by sampling, and the metric increases by one for each of the event's keys",
 );
 pub const LOG_UNVERIFIED: MetricDescriptor = counter(
     "featuregrid_log_unverified_total",
     &[],
-    "Times that reading of a partition started without verifying the last record against the log, because the record \
-     predates format level 3, or retention or compaction has removed it",
+    "Number of times that the node started reading a partition without verifying the last applied record against the \
+     log. This happens if the record predates format level 3, or was removed by retention or compaction",
 );
 /// Definitions in force.
 pub const CONTROL_INDEX: MetricDescriptor =
@@ -328,8 +337,9 @@ pub const CONTROL_INDEX: MetricDescriptor =
 pub const STORE_REQUESTS: MetricDescriptor = counter(
     "featuregrid_store_requests_total",
     &["request", "outcome"],
-    "Object store requests by type and outcome: get found, absent or unavailable; list listed or unavailable; put \
-     done, lost (the condition did not hold), retry or unknown; delete done or unknown",
+    "Object store requests by type and outcome. The outcomes for `get` are found, absent or unavailable; for `list`, \
+     listed or unavailable; for `put`, done, lost (the write's precondition failed), retry or unknown; and for \
+     `delete`, done or unknown",
 );
 /// Object store traffic.
 pub const STORE_BYTES: MetricDescriptor = MetricDescriptor {
@@ -344,8 +354,8 @@ pub const STORE_BYTES: MetricDescriptor = MetricDescriptor {
 pub const STORE_BILLED: MetricDescriptor = counter(
     "featuregrid_store_billed_requests_total",
     &["class"],
-    "Requests as S3 bills them, retries and parts of multipart uploads included: write (PUT, POST, LIST) or read \
-     (GET, HEAD)",
+    "Requests as S3 bills them, including retries and the parts of multipart uploads. The class is write (PUT, POST, \
+     LIST) or read (GET, HEAD)",
 );
 /// Reads of snapshot parts.
 pub const PARTS_READ: MetricDescriptor = counter(
@@ -356,19 +366,20 @@ pub const PARTS_READ: MetricDescriptor = counter(
 /// Size of the snapshot cache.
 pub const PARTS_KEPT: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
-    ..gauge("featuregrid_parts_kept_bytes", &[], "Bytes of the copies of snapshot parts in node.data")
+    ..gauge("featuregrid_parts_kept_bytes", &[], "Size of the snapshot parts that are cached in node.data")
 };
 /// Age of the oldest snapshot.
 pub const SNAPSHOT_AGE: MetricDescriptor = gauge(
     "featuregrid_snapshot_age_seconds",
     &[],
-    "Age of the oldest snapshot of the owned ranges: after a crash, the log is replayed from that point",
+    "Age of the oldest snapshot among the ranges that this node owns; after a crash, the log is replayed from that \
+     point",
 );
 /// Snapshots.
 pub const SNAPSHOTS: MetricDescriptor = counter(
     "featuregrid_snapshots_total",
     &["kind"],
-    "Snapshots of ranges by kind: base, delta, quiet (range without new rows, only its offsets are stored) or failed \
+    "Range snapshots by kind: base, delta, quiet (the range has no new rows, so only its offsets are stored) or failed \
      (will be retried)",
 );
 pub const SNAPSHOT_TIME: MetricDescriptor = seconds(
@@ -379,7 +390,7 @@ pub const SNAPSHOT_TIME: MetricDescriptor = seconds(
 );
 /// Size of snapshots.
 pub const SNAPSHOT_BYTES: MetricDescriptor =
-    counter("featuregrid_snapshot_bytes_total", &[], "Bytes of bases and deltas");
+    counter("featuregrid_snapshot_bytes_total", &[], "Total size of the base and delta snapshots written");
 /// Pending uploads.
 pub const SNAPSHOT_DEBT: MetricDescriptor =
     gauge("featuregrid_snapshot_debt_bytes", &[], "Bytes of encoded snapshot parts waiting to be uploaded");
@@ -407,14 +418,13 @@ pub const BACKFILL_RUNNING: MetricDescriptor = gauge(
 pub const BACKFILL_RECORDS: MetricDescriptor = gauge(
     "featuregrid_backfill_records",
     &["state"],
-    "Offsets that this node has read for the running backfill (done), and that it still has to read (left)",
+    "Offsets in the running backfill, by state: done (already read by this node) or left (still to be read)",
 );
 /// Gaps in the event history.
 pub const HISTORY_MISSING: MetricDescriptor = counter(
     "featuregrid_history_missing_total",
     &[],
-    "Offsets that the topic deleted before they were in the event history; if above 0, raise the retention of the \
-     topic",
+    "Offsets deleted from the topic before they reached the event history; if above 0, increase the topic's retention",
 );
 /// Limit of pending uploads.
 pub const SNAPSHOT_DEBT_MAX: MetricDescriptor = MetricDescriptor {
@@ -437,8 +447,8 @@ pub const STALENESS: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_staleness_seconds",
         &["source"],
-        "Upper bound on the age of the state: how long the log may have held unapplied events of the source; grows \
-         while a partition is halted",
+        "Upper bound on how long the source's events have been waiting in the log without being applied. The value \
+         grows while a partition is halted",
     )
 };
 /// Records read at the start.
@@ -485,7 +495,11 @@ pub const SINK_RECORDS: MetricDescriptor = counter(
 );
 pub const SINK_LAG: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
-    ..gauge("featuregrid_sink_lag_seconds", &["sink"], "How long the log has held events that a sink has not delivered")
+    ..gauge(
+        "featuregrid_sink_lag_seconds",
+        &["sink"],
+        "How long a sink's undelivered events have been waiting in the log",
+    )
 };
 pub const SINK_BUFFER: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
@@ -532,13 +546,15 @@ pub const TABLE_STALE_ROWS: MetricDescriptor = gauge(
 pub const DERIVED_RECORDS: MetricDescriptor = gauge(
     "featuregrid_derived_records",
     &["source", "outcome"],
-    "Records of the parent that a derived source has `copied` or `refused` since it began. The same on all nodes",
+    "Parent records that a derived source has `copied` or `refused` since it was created. All nodes report the same \
+     value",
 );
 /// The approximate lookups of a derived source.
 pub const DERIVED_MARKED_LOOKUPS: MetricDescriptor = gauge(
     "featuregrid_derived_marked_lookups",
     &["source", "mark"],
-    "Approximate lookups of a derived source since it began, repaired or not: `later`, `rounded` or `unfilled`",
+    "Approximate lookups since a derived source was created, including repaired lookups, by mark: `later`, `rounded` \
+     or `unfilled`",
 );
 pub const DERIVED_NEEDS_REPAIR: MetricDescriptor = gauge(
     "featuregrid_derived_needs_repair",
@@ -556,7 +572,7 @@ pub const ERASURE_PENDING: MetricDescriptor =
 pub const ERASED_RECORDS: MetricDescriptor = counter(
     "featuregrid_erased_records_total",
     &[],
-    "Records that this node has erased from files of the object store",
+    "Records that this node has erased from files in the object store",
 );
 pub const JANITOR_DELETED: MetricDescriptor = counter(
     "featuregrid_janitor_deleted_objects_total",
@@ -576,47 +592,51 @@ pub const LOCAL_LOG_DELETED: MetricDescriptor = counter(
 pub const LIFETIME_LIMIT_USED: MetricDescriptor = gauge(
     "featuregrid_lifetime_limit_used_ratio",
     &["limit"],
-    "Share of a lifetime limit that the cluster has used: erased_keys, sources or backfills",
+    "Fraction of a lifetime limit that the cluster has used, by limit: erased_keys, sources or backfills",
 );
 
 // Feature health, which is computed from a sample of the served values.
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
-    "Population stability index of the values that all nodes have served in this hour and the previous one. Absent without a score",
+    "Population stability index of the values that all nodes have served in this hour and the previous one. Absent if \
+     the feature has no drift score",
 );
 /// The share of missing values among those served in this hour and the previous one.
 pub const FEATURE_MISSING: MetricDescriptor = gauge(
     "featuregrid_feature_missing_ratio",
     &["view", "feature"],
-    "Share of the values served in this hour and the previous one that are null or a default. Absent if none was \
-     served",
+    "Fraction of served values that were null or a default, over this hour and the previous one. Absent if no values \
+     were served",
 );
 pub const HEALTH_DROPPED: MetricDescriptor = counter(
     "featuregrid_health_dropped_total",
     &[],
-    "Sampled rows that feature health dropped because its queue was full",
+    "Sampled rows that feature health monitoring dropped because its queue was full",
 );
 
 pub const ACCESS: MetricDescriptor = counter(
     "featuregrid_access_total",
     &["api", "role", "outcome"],
-    "With access.file: calls by port (grpc, feast, metrics), the role that they need (or none), and outcome: allowed, unauthenticated, denied, limited, undecided if an issuer's keys are missing, or unaudited if the audit log cannot be written",
+    "Calls by port (grpc, feast or metrics), required role (or none) and outcome. The outcome is allowed, \
+     unauthenticated, denied, limited, undecided (an issuer's keys are missing) or unaudited (the audit log cannot be \
+     written). Requires access.file",
 );
 pub const ACCESS_LIMITED: MetricDescriptor = counter(
     "featuregrid_access_limited_total",
     &["grant"],
-    "Calls that exceeded the limits of a grant, by the grant's `to`",
+    "Calls that exceeded a grant's limits, labeled with the grant's `to` value",
 );
 pub const ACCESS_KEYS_AGE: MetricDescriptor = gauge(
     "featuregrid_access_keys_age_seconds",
     &["issuer"],
-    "Time since the keys of an issuer were fetched, or infinite without keys. They are fetched every 5 minutes, and used for 24 hours",
+    "Time since an issuer's keys were fetched, or infinity if the node has no keys. Keys are fetched every 5 minutes, \
+     and remain in use for 24 hours",
 );
 pub const ACCESS_FILE_VALID: MetricDescriptor = gauge(
     "featuregrid_access_file_valid",
     &[],
-    "0 while access.file is missing or invalid, so that the previous rules remain in effect; otherwise 1",
+    "1 while access.file is valid; 0 while it is missing or invalid, in which case the previous rules remain in effect",
 );
 
 /// Renders all metrics as the Markdown table in the manual.

@@ -14,7 +14,7 @@ use crate::cli::store::StoreArguments;
 pub(in crate::cli) struct DurableBenchArguments {
     #[command(flatten)]
     store: StoreArguments,
-    /// Number of entities of the node whose reads and recovery are measured.
+    /// Number of entities on the node during the read and recovery measurements.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     entities: u32,
     /// Number of events that are ingested with and without snapshots.
@@ -29,7 +29,7 @@ pub(in crate::cli) struct DurableBenchArguments {
     /// Number of measurements; the result is their median.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Length of each measurement of reads, in seconds.
+    /// Length of each read measurement, in seconds.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Output format.

@@ -14,7 +14,7 @@ pub(in crate::cli) struct OperatorsBenchArguments {
     /// Number of reads for each feature and kind of key. Three events precede each read.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     reads: u32,
-    /// Measure only the sum and the features whose definition contains this text.
+    /// Measure only the features whose definition contains this text, plus the sum that they are compared with.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
     /// Output format.

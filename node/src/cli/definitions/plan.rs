@@ -30,10 +30,11 @@ use crate::cli::variables::OwnerArguments;
 /// `featuregrid plan`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct PlanArguments {
-    /// Current definitions (a YAML file or a folder); without NEW, the new definitions to compare with the cluster.
+    /// The current definitions (a YAML file or a folder). If NEW is omitted, FILE is instead treated as the new
+    /// definitions, and is compared with the cluster.
     #[arg(value_name = "FILE")]
     first: PathBuf,
-    /// New definitions. With --only, all paths are new, and are compared with the cluster.
+    /// New definitions. With --only, all paths are treated as new definitions, and are compared with the cluster.
     new: Vec<PathBuf>,
     #[command(flatten)]
     owner: OwnerArguments,

@@ -13,7 +13,7 @@ use crate::cli::output::print_warnings;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArguments {
-    /// A join key and one of its values. Each is treated separately: two of them do not form a composite key.
+    /// A join key and one of its values. Each argument is a separate key: two arguments do not form a composite key.
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<String>,
     /// A CSV, JSON or Parquet file. Each value in a column named after a join key is treated as a separate key.

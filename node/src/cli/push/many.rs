@@ -35,7 +35,7 @@ const BATCH_DEADLINE: Duration = Duration::from_secs(60);
     .multiple(true)
     .conflicts_with_all(["event", "file", "delete"]))]
 pub(super) struct ManyEventsArguments {
-    /// Files (JSON, CSV or Parquet) or folders of many events, local or in a bucket (s3://, gs://, az://); `-` is
+    /// Event files (JSON, CSV or Parquet) or folders to push, local or in a bucket (s3://, gs://, az://); `-` is
     /// standard input.
     ///
     /// The events are appended in order. Invalid ones are skipped and counted.

@@ -22,7 +22,7 @@ pub(super) struct ParentProcessArguments {
     /// Print the progress on stderr.
     #[arg(long, value_enum)]
     progress: Option<ProgressFormat>,
-    /// End when stdin is closed, as happens when the program that started this one is killed.
+    /// Exit when stdin is closed, for example because the parent process was killed.
     #[arg(long)]
     end_with_stdin: bool,
 }

@@ -19,23 +19,39 @@ pub(super) const GEOMETRY: [FunctionSpec; 10] = [
     numeric("sin", &[Number], &ExpressionFunction::Sine, "sine of an angle in radians"),
     numeric("cos", &[Number], &ExpressionFunction::Cosine, "cosine of an angle in radians"),
     numeric("tan", &[Number], &ExpressionFunction::Tangent, "tangent of an angle in radians"),
-    numeric("asin", &[Number], &ExpressionFunction::ArcSine, "angle with this sine; invalid outside of -1 to 1"),
-    numeric("acos", &[Number], &ExpressionFunction::ArcCosine, "angle with this cosine; invalid outside of -1 to 1"),
-    numeric("atan2", &[Number; 2], &ExpressionFunction::ArcTangent2, "angle of the point with this y and x"),
+    numeric(
+        "asin",
+        &[Number],
+        &ExpressionFunction::ArcSine,
+        "arcsine; invalid if the argument is not between -1 and 1",
+    ),
+    numeric(
+        "acos",
+        &[Number],
+        &ExpressionFunction::ArcCosine,
+        "arccosine; invalid if the argument is not between -1 and 1",
+    ),
+    numeric(
+        "atan2",
+        &[Number; 2],
+        &ExpressionFunction::ArcTangent2,
+        "angle between the x-axis and a point, whose coordinates are given in the order y, x",
+    ),
     numeric("radians", &[Number], &ExpressionFunction::Radians, "converts degrees to radians"),
     numeric(
         "distance_km",
         &[Number; 4],
         &ExpressionFunction::DistanceKm,
-        "haversine distance between two pairs of latitude and longitude in degrees; invalid for a latitude beyond 90",
+        "haversine distance between two points, each given as latitude and longitude in degrees; invalid if a latitude \
+         is not between -90 and 90",
     ),
-    spec("dot", &[Vector; 2], FLOAT, OfList(ListFunction::Dot), "sum of the products of two vectors of one length"),
+    spec("dot", &[Vector; 2], FLOAT, OfList(ListFunction::Dot), "dot product of two vectors of equal length"),
     spec(
         "cosine",
         &[Vector; 2],
         FLOAT,
         OfList(ListFunction::Cosine),
-        "cosine of the angle between two vectors, from -1 to 1; invalid if one has only zeros",
+        "cosine of the angle between two vectors, from -1 to 1; invalid if either vector is all zeros",
     ),
 ];
 
@@ -47,7 +63,9 @@ pub(super) const TEXTS: [FunctionSpec; 4] = [
             &[Text, Whole, Whole],
             TEXT,
             Plain(&ExpressionFunction::Substring),
-            "characters from an index, from 0, to before another or to the end; invalid if negative or reversed",
+            "characters from the start index (counted from 0) up to, but not including, the end index, which defaults \
+             to the end of the text; invalid if the start is negative or greater than the end, or if the result \
+             exceeds 4 KiB",
         )
     },
     spec(
@@ -55,45 +73,70 @@ pub(super) const TEXTS: [FunctionSpec; 4] = [
         &[Text; 3],
         TEXT,
         Plain(&ExpressionFunction::Replace),
-        "replaces each occurrence of the second text by the third; invalid above 4 KiB",
+        "replaces each occurrence of the second argument with the third; invalid if the text or the result exceeds 4 \
+         KiB",
     ),
     spec(
         "replace_matches",
         &[Text, Pattern, Replacement],
         TEXT,
         ReplaceMatches,
-        "replaces each match; `${1}` is its first group, and `$$` a dollar sign; invalid above 4 KiB",
+        "replaces each match of the pattern; in the replacement, `${1}` inserts the first group and `$$` inserts a \
+         dollar sign; invalid if the text or the result exceeds 4 KiB",
     ),
     spec(
         "split",
         &[Text; 2],
         ReturnType::List,
         OfList(ListFunction::Split),
-        "parts between the occurrences of the second text; invalid above 4 KiB, or above 256 parts in a feature that returns a list",
+        "splits the text at each occurrence of the second argument; invalid if the text exceeds 4 KiB; in a feature \
+         that returns a list, also invalid if there are more than 256 parts",
     ),
 ];
 
 pub(super) const LISTS: [FunctionSpec; 9] = [
-    spec("exists", &[List, Variable, Condition], BOOL, OfList(ListFunction::Exists), "whether it holds for an item")
-        .null("null if no condition is true and one is null"),
-    spec("all", &[List, Variable, Condition], BOOL, OfList(ListFunction::All), "whether it holds for every item")
-        .null("null if no condition is false and one is null"),
+    spec(
+        "exists",
+        &[List, Variable, Condition],
+        BOOL,
+        OfList(ListFunction::Exists),
+        "whether the condition is true for at least one item `x`",
+    )
+    .null("null if the condition is never true, and is null for at least one item"),
+    spec(
+        "all",
+        &[List, Variable, Condition],
+        BOOL,
+        OfList(ListFunction::All),
+        "whether the condition is true for every item `x`",
+    )
+    .null("null if the condition is never false, and is null for at least one item"),
     spec(
         "filter",
         &[List, Variable, Condition],
         ReturnType::List,
         OfList(ListFunction::Filter),
-        "items for which it holds",
+        "the items `x` for which the condition is true",
     )
     .null("an item whose condition is null is left out"),
-    spec("map", &[List, Variable, Any], ReturnType::List, OfList(ListFunction::Map), "the value for each item")
-        .null("a null keeps its place"),
+    spec(
+        "map",
+        &[List, Variable, Any],
+        ReturnType::List,
+        OfList(ListFunction::Map),
+        "the result of evaluating the expression for each item `x`",
+    )
+    .null("null results remain in the list"),
     spec("distinct", &[List], ReturnType::List, OfList(ListFunction::Distinct), "first occurrence of each item")
         .null(SKIPPED),
-    spec("sum", &[List], ReturnType::Item, OfList(ListFunction::Sum), "sum of the numbers; 0 for none").null(SKIPPED),
-    spec("mean", &[List], FLOAT, OfList(ListFunction::Mean), "mean of the numbers; null for none").null(SKIPPED),
-    spec("min", &[List], ReturnType::Item, OfList(ListFunction::Min), "smallest item; null for none").null(SKIPPED),
-    spec("max", &[List], ReturnType::Item, OfList(ListFunction::Max), "largest item; null for none").null(SKIPPED),
+    spec("sum", &[List], ReturnType::Item, OfList(ListFunction::Sum), "sum of the numbers; 0 for an empty list")
+        .null(SKIPPED),
+    spec("mean", &[List], FLOAT, OfList(ListFunction::Mean), "mean of the numbers; null for an empty list")
+        .null(SKIPPED),
+    spec("min", &[List], ReturnType::Item, OfList(ListFunction::Min), "smallest item; null for an empty list")
+        .null(SKIPPED),
+    spec("max", &[List], ReturnType::Item, OfList(ListFunction::Max), "largest item; null for an empty list")
+        .null(SKIPPED),
 ];
 
 const fn numeric(

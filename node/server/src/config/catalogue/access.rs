@@ -64,8 +64,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.token",
         kind: SettingKind::Secret,
         default: None,
-        meaning: "API token or JWT that commands send to a node, only over TLS or to loopback. If it is not set, they \
-            use FEATUREGRID_TOKEN. A node does not use it.",
+        meaning: "API token or JWT that command-line tools send to a node. The token is sent only over TLS or to a \
+            loopback address. Defaults to FEATUREGRID_TOKEN. Nodes do not use this setting.",
         range: "the token, or file:PATH",
         flag: None,
     },

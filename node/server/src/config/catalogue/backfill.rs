@@ -23,9 +23,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "backfill.repair",
         kind: SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(6 * 3600)),
         default: Some("1m"),
-        meaning: "Initial delay between repairs of a derived source. A repair replaces approximate lookups. The \
-            delay doubles, up to 6h, while new approximate lookups keep appearing. With off, their flags remain \
-            until you run `apply --refill`.",
+        meaning: "Initial delay between repairs of a derived source. A repair replaces approximate lookups. The delay \
+            doubles, up to 6h, while new approximate lookups keep appearing. With off, the affected values stay \
+            flagged until you run `apply --refill`.",
         range: "1s to 6h, or off",
         flag: Some(SettingFlag {
             name: "--backfill-repair",

@@ -7,8 +7,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "console.listen",
         kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:7480"),
-        meaning: "Address of the web console. If tls.ca is set, the console is off unless you set this address. An \
-            address that is already in use is handled as for serve.feast.",
+        meaning: "Address of the web console. If tls.ca is set, the console is off unless you set this address. If the \
+            address is already in use, the node behaves as described for serve.feast.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--console",
@@ -21,9 +21,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "console.roles",
         kind: SettingKind::SomeOf(&["auto", "read", "define", "operate"]),
         default: Some("auto"),
-        meaning: "Roles that the console may use. Without operate, the console shows no entity keys or records. auto \
-            means all three roles on a loopback address, and only read otherwise.",
-        range: "auto, or some of read, define and operate, separated by commas",
+        meaning: "Roles that the console may use. Without the operate role, the console shows no entity keys or \
+            records. With auto, the console has all three roles on a loopback address, and only the read role on any \
+            other address.",
+        range: "auto, or a comma-separated list of roles (read, define, operate)",
         flag: Some(SettingFlag {
             name: "--console-roles",
             value_name: "ROLES",
@@ -35,7 +36,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "console.hosts",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Host names under which browsers may open the console, besides localhost and IP addresses.",
+        meaning: "Host names under which browsers may open the console, in addition to localhost and IP addresses.",
         range: "host names, separated by commas",
         flag: Some(SettingFlag {
             name: "--console-hosts",

@@ -7,8 +7,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.listen",
         kind: SettingKind::AddressOrOff,
         default: Some("off"),
-        meaning: "Address for traffic between nodes, UDP and TCP; `off` for a single node. The nodes of a cluster \
-            need the same store.url, topics and gossip.keys.",
+        meaning: "Address for traffic between nodes, UDP and TCP; `off` for a single node. All nodes in a cluster must \
+            use the same store.url, topics and gossip.keys.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--gossip",
@@ -21,8 +21,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.advertise",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Host at which other nodes reach this node. Defaults to the host of gossip.listen or, if that is \
-            0.0.0.0, the local address that is used to reach the first seed.",
+        meaning: "Host at which other nodes reach this node. Defaults to the host in gossip.listen. If that host is \
+            0.0.0.0, the default is the local address that is used to reach the first seed.",
         range: "a host name or an address",
         flag: Some(SettingFlag {
             name: "--advertise",
@@ -36,32 +36,32 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Addresses,
         default: None,
         meaning: "Nodes to contact first; they provide the addresses of the other nodes. A DNS name that resolves to \
-            several nodes is enough, for example that of a headless service.",
-        range: "HOST:PORT, several separated by commas",
+            several nodes is enough, such as the name of a headless Kubernetes service.",
+        range: "a comma-separated list of HOST:PORT",
         flag: Some(SettingFlag {
             name: "--seeds",
             value_name: "HOST:PORT,...",
             group: FlagGroup::Serve,
-            help: "Gossip addresses of some nodes, to find the others",
+            help: "Gossip addresses of one or more nodes, through which this node discovers the rest",
         }),
     },
     SettingSpec {
         name: "gossip.keys",
         kind: SettingKind::Secret,
         default: None,
-        meaning: "Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used \
-            to decrypt. To rotate keys, set OLD,NEW on all nodes, then NEW,OLD, then NEW; changes to a key file need \
-            no restart. Keys are never printed, and there is no flag, because other users of the machine could read \
-            it.",
-        range: "32 bytes in base64, several separated by commas; or file:PATH",
+        meaning: "Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used to \
+            decrypt. To rotate keys, set OLD,NEW on all nodes, then NEW,OLD, then NEW. Changes to a key file take \
+            effect without a restart. Keys are never printed. This setting has no flag, because other users of the \
+            machine can read a command line.",
+        range: "a comma-separated list of 32-byte keys in base64, or file:PATH",
         flag: None,
     },
     SettingSpec {
         name: "gossip.insecure",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Run without gossip.keys: any process that reaches the port can join the cluster. For trials on one \
-            machine.",
+        meaning: "Run without gossip.keys. Any process that can reach the port can then join the cluster. Intended for \
+            trials on a single machine.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--insecure",
@@ -74,8 +74,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.profile",
         kind: SettingKind::OneOf(&["fast", "mid"]),
         default: Some("fast"),
-        meaning: "Time until a node that does not respond is considered down: 0.5 to 1 s (fast), or 2 to \
-            3 s (mid) for machines or networks that often stall.",
+        meaning: "How quickly an unresponsive node is considered down: after 0.5 to 1 s with fast, or after 2 to 3 s \
+            with mid. Use mid for machines or networks that often stall.",
         range: "fast or mid",
         flag: Some(SettingFlag {
             name: "--gossip-profile",
@@ -88,8 +88,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.copies",
         kind: SettingKind::Count(1, 7),
         default: Some("2"),
-        meaning: "Number of nodes that hold each range: its owner and the replicas that can take over. It must be \
-            the same on all nodes. With fewer nodes than this, every node holds all ranges.",
+        meaning: "Number of nodes that hold each range: its owner and the replicas that can take over. The value must \
+            be the same on all nodes. If the cluster has fewer nodes than copies, every node holds all ranges.",
         range: "1 to 7",
         flag: Some(SettingFlag {
             name: "--copies",

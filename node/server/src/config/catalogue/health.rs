@@ -10,7 +10,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.sample",
         kind: SettingKind::SampleRate,
         default: Some("100/s"),
-        meaning: "Rate at which a node samples the served rows of each view for feature health.",
+        meaning: "Rate at which a node samples the served rows of each view to monitor feature health.",
         range: "ROWS/s, all or off",
         flag: Some(SettingFlag {
             name: "--health-sample",
@@ -23,22 +23,22 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.push",
         kind: SettingKind::OneOf(&["before", "after"]),
         default: Some("before"),
-        meaning: "Which values of a push your models score, and feature health therefore samples: those from before \
-            the pushed event, or those from after it.",
+        meaning: "Whether feature health monitoring samples the values from before or after a pushed event. Choose the \
+            values that your models score.",
         range: "before or after",
         flag: Some(SettingFlag {
             name: "--health-push",
             value_name: "SIDE",
             group: FlagGroup::Serve,
-            help: "Which values of a push feature health samples: before or after",
+            help: "Whether feature health monitoring samples the values from before or after a pushed event",
         }),
     },
     SettingSpec {
         name: "health.every",
         kind: SettingKind::Duration(Span::seconds(1), Span::seconds(3600)),
         default: Some("5m"),
-        meaning: "Interval at which a node stores the profiles of what it has served, and reads the profiles of the \
-            other nodes.",
+        meaning: "Interval at which a node stores its profiles (the distributions of the values that it has served), \
+            and reads the other nodes' profiles.",
         range: "1s to 1h",
         flag: Some(SettingFlag {
             name: "--health-every",
@@ -64,13 +64,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.drift",
         kind: SettingKind::Number,
         default: Some("0.25"),
-        meaning: "Population stability index above which a feature has drifted.",
+        meaning: "Population stability index above which a feature is considered to have drifted.",
         range: "a number above 0",
         flag: Some(SettingFlag {
             name: "--health-drift",
             value_name: "PSI",
             group: FlagGroup::Serve,
-            help: "Population stability index above which a feature has drifted",
+            help: "Population stability index above which a feature is considered to have drifted",
         }),
     },
 ];

@@ -10,9 +10,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "history.every",
         kind: SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(3600)),
         default: Some("5m"),
-        meaning: "Interval at which new events are written to store.url as Parquet, for training sets that need \
-            events older than the topic's retention. The node reads the topic a second time for this. Without \
-            store.url nothing is written.",
+        meaning: "Interval at which new events are written to store.url as Parquet, for training sets that need events \
+            older than the topic's retention. To write these files, the node reads the topic a second time. If \
+            store.url is not set, nothing is written.",
         range: "1s to 1h, or off",
         flag: Some(SettingFlag {
             name: "--history-every",
@@ -38,14 +38,14 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "history.compact_after",
         kind: SettingKind::DurationOr("off", Span::seconds(3600), limits::DURATION_MAX),
         default: Some("off"),
-        meaning: "How long after the end of a day each partition's files for that day are merged. During the merge, \
-            other tools can briefly see a row twice. Has no effect if history.every is off.",
+        meaning: "How long to wait after a day ends before merging each partition's files for that day. During the \
+            merge, other tools can briefly see a row twice. Has no effect if history.every is off.",
         range: "1h to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--history-compact-after",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Merge the Parquet files of a day this long after its end, or off",
+            help: "Delay after the end of a day before that day's Parquet files are merged, or off",
         }),
     },
 ];

@@ -7,9 +7,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "kafka.brokers",
         kind: SettingKind::Addresses,
         default: None,
-        meaning: "Bootstrap servers. If they are not set, the log is a file in node.data, which `featuregrid push` \
-            writes.",
-        range: "HOST:PORT, several separated by commas",
+        meaning: "Bootstrap servers. If they are not set, the node uses a local log file in node.data, and you add \
+            events with `featuregrid push`.",
+        range: "a comma-separated list of HOST:PORT",
         flag: Some(SettingFlag {
             name: "--brokers",
             value_name: "BROKERS",
@@ -22,10 +22,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::KafkaSettings,
         default: None,
         meaning: "librdkafka settings under their original names, for consumers and producers. Secrets are never \
-            printed. File, environment and flags are merged setting by setting, so a password can come from \
-            FEATUREGRID_KAFKA__SETTINGS and the rest from the file. sasl.password and sasl.oauthbearer.client.secret \
-            may be file:PATH, which is read again each second.",
-        range: "a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line",
+            printed. Values from the file, the environment and flags are merged setting by setting, so a password can \
+            come from FEATUREGRID_KAFKA__SETTINGS and the rest from the file. sasl.password and \
+            sasl.oauthbearer.client.secret may be given as file:PATH, in which case the file is reread every second.",
+        range: "a map of NAME: VALUE (the value ~ removes a setting), or NAME=VALUE, one per line",
         flag: Some(SettingFlag {
             name: "--kafka-setting",
             value_name: "NAME=VALUE",
@@ -37,15 +37,15 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "kafka.dead_letters",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Topic for dead-letter records; created if it is missing. If it is not set, they are written to a \
-            file in node.data.",
+        meaning: "Topic for dead-letter records; created if it is missing. If no topic is set, dead letters are \
+            written to a file in node.data.",
         range: "name of a topic; needs kafka.brokers",
         flag: Some(SettingFlag {
             name: "--dead-letters",
             value_name: "DEAD_LETTERS",
             group: FlagGroup::Ingest,
-            help: "Topic for dead-letter records, created if it is missing; without it, they are written to a file in \
-                --data",
+            help: "Topic for dead-letter records, created if it is missing; by default, dead letters are written to a \
+                file in --data",
         }),
     },
     SettingSpec {

@@ -41,30 +41,30 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--vars",
             value_name: "FILE",
             group: FlagGroup::Ingest,
-            help: "YAML file with values of variables; may be repeated",
+            help: "YAML file with variable values; may be repeated",
         }),
     },
     SettingSpec {
         name: "node.only",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Apply the definitions only to their owner's objects, so that starting the node does not change the \
-            objects of other owners.",
+        meaning: "Apply the definitions only to the objects that belong to the owner declared in the files. Starting \
+            the node then leaves other owners' objects unchanged.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--only",
             value_name: "ONLY",
             group: FlagGroup::Ingest,
-            help: "Change only objects that belong to the definitions' owner",
+            help: "Change only the objects that belong to the owner declared in the definitions",
         }),
     },
     SettingSpec {
         name: "node.data",
         kind: SettingKind::Text,
         default: None,
-        meaning: "The data folder of this node: holds caches, and any data that has no external storage (the log \
-            without Kafka, objects without store.url, dead letters without kafka.dead_letters). Created if it is \
-            missing; only one process can use it at a time. Required.",
+        meaning: "This node's data folder, which contains its caches. The folder also contains the log if Kafka is not \
+            used, the object store if store.url is not set, and the dead letters if kafka.dead_letters is not set. The \
+            folder is created if it is missing, and only one process can use it at a time. Required.",
         range: "path of a folder",
         flag: Some(SettingFlag {
             name: "--data",
@@ -77,83 +77,84 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.ranges",
         kind: SettingKind::PowerOfTwo(RANGES_MAX),
         default: Some("256"),
-        meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
-            Later changes to this setting are ignored, with a warning; `featuregrid ranges split` raises the number.",
+        meaning: "Number of key ranges in a new cluster. Ranges are the unit of placement, ownership and snapshots. \
+            Later changes to this setting are ignored, with a warning. To increase the number, run `featuregrid ranges \
+            split`.",
         range: "a power of two, 1 to 16384",
         flag: Some(SettingFlag {
             name: "--ranges",
             value_name: "RANGES",
             group: FlagGroup::Ingest,
-            help: "Number of key ranges of a new cluster, a power of two; `ranges split` raises it later",
+            help: "Number of key ranges in a new cluster, a power of two; use `ranges split` to increase it later",
         }),
     },
     SettingSpec {
         name: "node.shards",
         kind: SettingKind::Count(1, RANGES_MAX),
         default: None,
-        meaning: "Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four \
-            per core, and never exceeds the number of ranges. It does not affect feature values, and may differ \
-            between nodes and across restarts.",
+        meaning: "Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four per \
+            core, and never exceeds the number of ranges. The number of shards does not affect feature values, and may \
+            differ between nodes and across restarts.",
         range: "1 to 16384",
         flag: Some(SettingFlag {
             name: "--shards",
             value_name: "SHARDS",
             group: FlagGroup::Ingest,
-            help: "Number of shards of this node; by default four for each core",
+            help: "Number of shards on this node; defaults to four per core",
         }),
     },
     SettingSpec {
         name: "node.memory_limit",
         kind: SettingKind::Size,
         default: None,
-        meaning: "Memory that the whole process may use; by default that of its container or machine. Queues and \
-            caches are sized from it. At 70 % of the limit, the node evicts more entities, and at 85 % it pauses \
-            ingest. Set it if the node shares a machine.",
+        meaning: "Memory that the whole process may use. Defaults to the memory of the container or machine. Queues \
+            and caches are sized according to this limit. At 70 % of the limit, the node evicts more entities, and at \
+            85 % it pauses ingest. Set a limit if the node shares a machine with other processes.",
         range: "a size of at least 256MiB, for example 16GiB",
         flag: Some(SettingFlag {
             name: "--memory-limit",
             value_name: "MEMORY_LIMIT",
             group: FlagGroup::Ingest,
-            help: "Memory for the whole process; by default that of its container or machine",
+            help: "Memory for the whole process; defaults to the memory of the container or machine",
         }),
     },
     SettingSpec {
         name: "node.memory_budget",
         kind: SettingKind::Budget,
         default: Some("half"),
-        meaning: "Limit for entity state in memory. When it is reached, the node stops consuming events until there \
-            is room; it still answers reads. At 75 % of the limit, the least recently used entities are \
-            evicted to disk (node.disk_budget). A record or a read loads them again.",
+        meaning: "Limit for entity state in memory. At 75 % of the limit, the least recently used entities are evicted \
+            to disk (see node.disk_budget). An evicted entity is reloaded when a record or a read needs it. When the \
+            limit is reached, the node stops consuming events until there is room, but still answers reads.",
         range: "`half` (of node.memory_limit), or a size of at least 1 byte, for example 8GiB",
         flag: Some(SettingFlag {
             name: "--memory-budget",
             value_name: "MEMORY_BUDGET",
             group: FlagGroup::Ingest,
-            help: "Size of entity state at which ingest pauses: for example 8GiB, or half of the memory",
+            help: "Size of entity state at which ingest pauses: a size such as 8GiB, or `half` for half of the memory",
         }),
     },
     SettingSpec {
         name: "node.disk_budget",
         kind: SettingKind::BudgetOrOff,
         default: Some("half"),
-        meaning: "Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which \
-            save downloads from the bucket after a restart. Both can be rebuilt. If the disk is full, the node \
-            stops writing them and keeps entities in memory.",
+        meaning: "Disk limit for the caches in node.data. Half is used for evicted entities. The other half is used \
+            for copies of snapshots, so that the node downloads less from the bucket after a restart. Both caches can \
+            be rebuilt. If the disk is full, the node stops writing to the caches and keeps entities in memory.",
         range: "`half` (of the free disk space at startup), `off`, or a size of at least 1 byte, for example 50GiB",
         flag: Some(SettingFlag {
             name: "--disk-budget",
             value_name: "DISK_BUDGET",
             group: FlagGroup::Ingest,
-            help: "Disk space for caches in --data: for example 50GiB, half of the free space, or off",
+            help: "Disk space for caches in --data: a size such as 50GiB, `half` for half of the free space, or `off`",
         }),
     },
     SettingSpec {
         name: "node.log_keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of events in the local log of a node without Kafka, by their log timestamp. An event is \
-            always kept until snapshots, sinks and the event history have processed it. A pushed row is kept for \
-            this long after it is replaced or deleted.",
+        meaning: "Retention of events in the local log of a node without Kafka, measured from each event's log \
+            timestamp. An event is always kept until snapshots, sinks and the event history have processed it. For a \
+            pushed table row, the retention period starts when the row is replaced or deleted.",
         range: "1s to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--log-keep",
@@ -166,8 +167,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.dead_letters_keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of dead letters in node.data, by the log timestamp of their record. A dead-letter topic \
-            has its own retention in Kafka.",
+        meaning: "Retention of dead letters in node.data, measured from each record's log timestamp. A dead-letter \
+            topic has its own retention in Kafka.",
         range: "1s to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--dead-letters-keep",
@@ -180,8 +181,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.one_partition_after_the_other",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Read one partition to its end before starting the next. This is slower and does not change any \
-            value; it is meant for tests that prove this.",
+        meaning: "Read one partition to its end before starting the next. This mode is slower, and exists only to test \
+            that the reading order does not affect feature values.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--one-partition-after-the-other",
@@ -209,13 +210,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, \
-            even if its address changes. Without a name, host name and port of gossip.listen are used.",
+            even if its address changes. Defaults to the host name and the port of gossip.listen.",
         range: "a name",
         flag: Some(SettingFlag {
             name: "--name",
             value_name: "NAME",
             group: FlagGroup::Serve,
-            help: "Name of the node, unique in its cluster; without it, host name and port",
+            help: "Name of the node, unique in its cluster; defaults to the host name and port",
         }),
     },
     SettingSpec {

@@ -7,9 +7,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "schema_registry.url",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL \
-            ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first schema that the \
-            registry returns for an id is stored in the object store and never changes.",
+        meaning: "URL of a Confluent-compatible schema registry, for Avro and Protobuf records that have a schema id. \
+            Apicurio's URL ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first \
+            schema that the registry returns for an id is stored in the object store and never changes.",
         range: "an http:// or https:// URL without a password",
         flag: Some(SettingFlag {
             name: "--schema-registry",

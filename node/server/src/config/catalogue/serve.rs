@@ -52,8 +52,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.metrics",
         kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:9464"),
-        meaning: "Address of /metrics for Prometheus and of the probes /livez and /readyz. An address that is \
-            already in use is handled as for serve.feast.",
+        meaning: "Address of /metrics for Prometheus and of the probes /livez and /readyz. If the address is already \
+            in use, the node behaves as described for serve.feast.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--metrics",
@@ -80,15 +80,16 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.outage_staleness",
         kind: SettingKind::DurationOr("off", Span::seconds(1), limits::DURATION_MAX),
         default: Some("off"),
-        meaning: "Maximum age of the state that is used for reads without `max_staleness`, after the node starts \
-            with the brokers or a source unavailable. Without brokers, the node is ready as long as its state is \
-            within this limit.",
+        meaning: "Allows the node to serve stale state if the brokers or a source are unavailable when it starts. The \
+            value is the maximum age of that state for reads that do not set `max_staleness`. While the brokers are \
+            unavailable, the node reports itself as ready as long as its state is within this limit.",
         range: "1s to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--outage-staleness",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Maximum age of the state that serves all reads after a start without brokers, or off",
+            help: "Maximum age of the state that the node may serve if it starts while the brokers are unavailable, or \
+                off",
         }),
     },
 ];

@@ -10,8 +10,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "sinks.buffer",
         kind: SettingKind::Size,
         default: Some("64MiB"),
-        meaning: "Memory per sink for records that are waiting for a model or a destination. Further events wait in \
-            the log.",
+        meaning: "Memory per sink for records that are waiting for a model or a destination. When the buffer is full, \
+            further events wait in the log.",
         range: "a size",
         flag: Some(SettingFlag {
             name: "--sink-buffer",
@@ -30,20 +30,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--sink-keep-files",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of the Parquet files of sinks",
+            help: "Retention of the Parquet files that sinks write",
         }),
     },
     SettingSpec {
         name: "sinks.keep_dead_letters",
         kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of the dead letters of sinks. Expired ones can no longer be replayed.",
+        meaning: "Retention of sink dead letters. Expired dead letters can no longer be replayed.",
         range: "1d to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--sink-keep-dead-letters",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of the dead letters of sinks",
+            help: "Retention of sink dead letters",
         }),
     },
 ];
@@ -63,7 +63,8 @@ pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 9] = [
     (
         "headers",
         SettingKind::Secret,
-        "For HTTP and gRPC: headers of every request as NAME=VALUE, one per line. A value, or all lines, may be file:PATH",
+        "For HTTP and gRPC: headers to add to every request, as NAME=VALUE, one per line. Use file:PATH to read one \
+         value, or the whole list, from a file",
     ),
     ("cluster", SettingKind::Switch, "Whether the URL points to a Redis cluster"),
     ("settings", SettingKind::Secret, "For Kafka: librdkafka settings as NAME=VALUE, one per line"),

@@ -10,8 +10,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Store,
         default: None,
         meaning: "Object store for the control log, leases, manifests, snapshots and event history; shared by all \
-            nodes of a cluster. If it is not set, a folder in node.data is used. At each start the node tests \
-            conditional writes, and refuses a store without them.",
+            nodes of a cluster. If it is not set, a folder in node.data is used. At each startup, the node checks that \
+            the store supports conditional writes, and refuses to use a store that does not.",
         range: "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///FOLDER",
         flag: Some(SettingFlag {
             name: "--store",
@@ -38,10 +38,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.region",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Region of an S3 bucket. Defaults to AWS_REGION; failing that, to us-east-1 if an endpoint is set, \
-            or to the region of the AWS profile or instance. There is no setting for credentials. They come from the \
-            environment, the profile (AWS_PROFILE), the pod's role (web identity) or the instance role, in this \
-            order.",
+        meaning: "Region of an S3 bucket. Defaults to AWS_REGION. If that variable is not set, the default is \
+            us-east-1 for a custom endpoint, and otherwise the region of the AWS profile or instance. There is no \
+            setting for credentials, which come from the environment, the profile (AWS_PROFILE), the pod's role (web \
+            identity) or the instance role, in this order.",
         range: "name of a region",
         flag: Some(SettingFlag {
             name: "--store-region",
@@ -54,8 +54,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.path_style",
         kind: SettingKind::OneOf(&["auto", "true", "false"]),
         default: Some("auto"),
-        meaning: "Put the bucket's name into the path of a request instead of the host name. auto: true if there is \
-            an endpoint.",
+        meaning: "Put the bucket's name into the path of a request instead of the host name. With auto, path-style \
+            requests are used if an endpoint is set.",
         range: "auto, true or false",
         flag: Some(SettingFlag {
             name: "--store-path-style",
@@ -82,7 +82,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.kms_key",
         kind: SettingKind::Text,
         default: None,
-        meaning: "KMS key for store.sse aws:kms. If it is not set, the AWS managed key for S3 is used.",
+        meaning: "KMS key to use when store.sse is aws:kms. If it is not set, the AWS managed key for S3 is used.",
         range: "id, alias or ARN of a key",
         flag: Some(SettingFlag {
             name: "--store-kms-key",
@@ -95,22 +95,22 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.proxy",
         kind: SettingKind::OneOf(&["off", "env"]),
         default: Some("off"),
-        meaning: "Whether requests to buckets, and for their credentials, go through an HTTP proxy. With env, the \
-            node follows HTTPS_PROXY, HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.",
+        meaning: "Whether bucket requests, including requests for credentials, go through an HTTP proxy. With env, the \
+            node uses HTTPS_PROXY, HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.",
         range: "off or env",
         flag: Some(SettingFlag {
             name: "--store-proxy",
             value_name: "HOW",
             group: FlagGroup::Store,
-            help: "Proxy for buckets: off, or env to follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY",
+            help: "Proxy for buckets: off, or env to use HTTPS_PROXY, HTTP_PROXY and NO_PROXY",
         }),
     },
     SettingSpec {
         name: "store.snapshot_interval",
         kind: SettingKind::Duration(Span::seconds(1), Span::seconds(3600)),
         default: Some("60s"),
-        meaning: "Interval between snapshots of a range. After a crash, later records are replayed from the log. A \
-            shorter interval means less to replay and more requests to the store.",
+        meaning: "Interval between snapshots of a range. After a crash, the records since the last snapshot are \
+            replayed from the log. A shorter interval means fewer records to replay, but more requests to the store.",
         range: "1s to 1h",
         flag: Some(SettingFlag {
             name: "--snapshot-interval",
@@ -123,8 +123,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.garbage_age",
         kind: SettingKind::Duration(Span::seconds(5), Span::seconds(86_400)),
         default: Some("1h"),
-        meaning: "Age at which replaced snapshot parts are deleted. An erasure is not complete until then. Nodes \
-            look for such parts and for other old objects every 10 minutes, or at this interval if it is shorter.",
+        meaning: "Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have \
+            been deleted. Nodes look for such parts and for other old objects every 10 minutes, or at this interval if \
+            it is shorter.",
         range: "5s to 1d",
         flag: Some(SettingFlag {
             name: "--garbage-age",
@@ -137,7 +138,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.prices",
         kind: SettingKind::OneOf(&["us-east-1", "off"]),
         default: Some("us-east-1"),
-        meaning: "Price list for the cost of requests to S3 in `featuregrid status`.",
+        meaning: "Price list that `featuregrid status` uses to estimate the cost of S3 requests.",
         range: "us-east-1 (S3 Standard in that region) or off",
         flag: Some(SettingFlag {
             name: "--store-prices",

@@ -7,10 +7,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "tls.ca",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables \
-            mutual TLS for all connections between nodes and from gRPC clients; commands read this section \
-            from FEATUREGRID_CONFIG or the environment. You can replace the files at any time: new connections \
-            use them after a second. Without access.file, Feast's API and /metrics stay without TLS, and \
+        meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual \
+            TLS for all connections between nodes and from gRPC clients. Command-line tools read the tls settings from \
+            FEATUREGRID_CONFIG or the environment. You can replace the files at any time, and new connections use the \
+            new files after a second. If access.file is not set, Feast's API and /metrics do not use TLS, and \
             serve.feast is off unless you set it.",
         range: "path of a PEM file",
         flag: Some(SettingFlag {
@@ -50,8 +50,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "tls.name",
         kind: SettingKind::Text,
         default: Some("featuregrid"),
-        meaning: "DNS name in the certificates of all nodes. Nodes and clients check it instead of the node's \
-            address.",
+        meaning: "DNS name in the certificates of all nodes. Nodes and clients verify a node's certificate against \
+            this name instead of the node's address.",
         range: "a host name",
         flag: Some(SettingFlag {
             name: "--tls-name",
@@ -65,8 +65,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::OneOf(&["required", "optional"]),
         default: Some("required"),
         meaning: "Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. \
-            Nodes always present one to each other.",
-        range: "required, or optional, which needs access.file",
+            Nodes always present certificates to each other.",
+        range: "required or optional (optional needs access.file)",
         flag: Some(SettingFlag {
             name: "--tls-clients",
             value_name: "RULE",

@@ -103,7 +103,8 @@ fn table<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
     page.push_str("| flag | meaning | default |\n|---|---|---|\n");
     for arg in arguments {
         let (meaning, default) = meaning(arg);
-        let _ = writeln!(page, "| {} | {} | {} |", name_of(arg), meaning.replace('|', "\\|"), default);
+        let cells = [name_of(arg), meaning, default].map(|cell| cell.replace('|', "\\|"));
+        let _ = writeln!(page, "| {} |", cells.join(" | "));
     }
 }
 

@@ -18,56 +18,60 @@ node:
   # Range: paths of YAML files, one per line. Default: not set. Flag: --vars.
   vars: ~
 
-  # Apply the definitions only to their owner's objects, so that starting the node does not change the objects of other owners.
+  # Apply the definitions only to the objects that belong to the owner declared in the files. Starting the node then leaves other
+  # owners' objects unchanged.
   # Range: true or false. Default: false. Flag: --only.
   only: false
 
-  # The data folder of this node: holds caches, and any data that has no external storage (the log without Kafka, objects without
-  # store.url, dead letters without kafka.dead_letters). Created if it is missing; only one process can use it at a time.
-  # Required.
+  # This node's data folder, which contains its caches. The folder also contains the log if Kafka is not used, the object store if
+  # store.url is not set, and the dead letters if kafka.dead_letters is not set. The folder is created if it is missing, and only
+  # one process can use it at a time. Required.
   # Range: path of a folder. Default: not set. Flag: --data.
   data: ~
 
-  # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. Later changes to this
-  # setting are ignored, with a warning; `featuregrid ranges split` raises the number.
+  # Number of key ranges in a new cluster. Ranges are the unit of placement, ownership and snapshots. Later changes to this
+  # setting are ignored, with a warning. To increase the number, run `featuregrid ranges split`.
   # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 
   # Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four per core, and never exceeds
-  # the number of ranges. It does not affect feature values, and may differ between nodes and across restarts.
+  # the number of ranges. The number of shards does not affect feature values, and may differ between nodes and across restarts.
   # Range: 1 to 16384. Default: not set. Flag: --shards.
   shards: ~
 
-  # Memory that the whole process may use; by default that of its container or machine. Queues and caches are sized from it. At 70
-  # % of the limit, the node evicts more entities, and at 85 % it pauses ingest. Set it if the node shares a machine.
+  # Memory that the whole process may use. Defaults to the memory of the container or machine. Queues and caches are sized
+  # according to this limit. At 70 % of the limit, the node evicts more entities, and at 85 % it pauses ingest. Set a limit if the
+  # node shares a machine with other processes.
   # Range: a size of at least 256MiB, for example 16GiB. Unit: bytes, KiB, MiB or GiB. Default: not set. Flag: --memory-limit.
   memory_limit: ~
 
-  # Limit for entity state in memory. When it is reached, the node stops consuming events until there is room; it still answers
-  # reads. At 75 % of the limit, the least recently used entities are evicted to disk (node.disk_budget). A record or a read loads
-  # them again.
+  # Limit for entity state in memory. At 75 % of the limit, the least recently used entities are evicted to disk (see
+  # node.disk_budget). An evicted entity is reloaded when a record or a read needs it. When the limit is reached, the node stops
+  # consuming events until there is room, but still answers reads.
   # Range: `half` (of node.memory_limit), or a size of at least 1 byte, for example 8GiB. Unit: bytes, KiB, MiB or GiB. Default:
   # half. Flag: --memory-budget.
   memory_budget: half
 
-  # Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which save downloads from the
-  # bucket after a restart. Both can be rebuilt. If the disk is full, the node stops writing them and keeps entities in memory.
+  # Disk limit for the caches in node.data. Half is used for evicted entities. The other half is used for copies of snapshots, so
+  # that the node downloads less from the bucket after a restart. Both caches can be rebuilt. If the disk is full, the node stops
+  # writing to the caches and keeps entities in memory.
   # Range: `half` (of the free disk space at startup), `off`, or a size of at least 1 byte, for example 50GiB. Unit: bytes, KiB,
   # MiB or GiB. Default: half. Flag: --disk-budget.
   disk_budget: half
 
-  # Retention of events in the local log of a node without Kafka, by their log timestamp. An event is always kept until snapshots,
-  # sinks and the event history have processed it. A pushed row is kept for this long after it is replaced or deleted.
+  # Retention of events in the local log of a node without Kafka, measured from each event's log timestamp. An event is always
+  # kept until snapshots, sinks and the event history have processed it. For a pushed table row, the retention period starts when
+  # the row is replaced or deleted.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --log-keep.
   log_keep: forever
 
-  # Retention of dead letters in node.data, by the log timestamp of their record. A dead-letter topic has its own retention in
-  # Kafka.
+  # Retention of dead letters in node.data, measured from each record's log timestamp. A dead-letter topic has its own retention
+  # in Kafka.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --dead-letters-keep.
   dead_letters_keep: forever
 
-  # Read one partition to its end before starting the next. This is slower and does not change any value; it is meant for tests
-  # that prove this.
+  # Read one partition to its end before starting the next. This mode is slower, and exists only to test that the reading order
+  # does not affect feature values.
   # Range: true or false. Default: false. Flag: --one-partition-after-the-other.
   one_partition_after_the_other: false
 
@@ -77,7 +81,7 @@ node:
   drill: false
 
   # Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, even if its address changes.
-  # Without a name, host name and port of gossip.listen are used.
+  # Defaults to the host name and the port of gossip.listen.
   # Range: a name. Default: not set. Flag: --name.
   name: ~
 
@@ -90,44 +94,46 @@ node:
   weight: 1
 
 gossip:
-  # Address for traffic between nodes, UDP and TCP; `off` for a single node. The nodes of a cluster need the same store.url,
+  # Address for traffic between nodes, UDP and TCP; `off` for a single node. All nodes in a cluster must use the same store.url,
   # topics and gossip.keys.
   # Range: HOST:PORT, or off. Default: off. Flag: --gossip.
   listen: off
 
-  # Host at which other nodes reach this node. Defaults to the host of gossip.listen or, if that is 0.0.0.0, the local address
-  # that is used to reach the first seed.
+  # Host at which other nodes reach this node. Defaults to the host in gossip.listen. If that host is 0.0.0.0, the default is the
+  # local address that is used to reach the first seed.
   # Range: a host name or an address. Default: not set. Flag: --advertise.
   advertise: ~
 
   # Nodes to contact first; they provide the addresses of the other nodes. A DNS name that resolves to several nodes is enough,
-  # for example that of a headless service.
-  # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --seeds.
+  # such as the name of a headless Kubernetes service.
+  # Range: a comma-separated list of HOST:PORT. Default: not set. Flag: --seeds.
   seeds: ~
 
   # Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used to decrypt. To rotate keys,
-  # set OLD,NEW on all nodes, then NEW,OLD, then NEW; changes to a key file need no restart. Keys are never printed, and there is
-  # no flag, because other users of the machine could read it.
-  # Range: 32 bytes in base64, several separated by commas; or file:PATH. Default: not set.
+  # set OLD,NEW on all nodes, then NEW,OLD, then NEW. Changes to a key file take effect without a restart. Keys are never printed.
+  # This setting has no flag, because other users of the machine can read a command line.
+  # Range: a comma-separated list of 32-byte keys in base64, or file:PATH. Default: not set.
   keys: ~
 
-  # Run without gossip.keys: any process that reaches the port can join the cluster. For trials on one machine.
+  # Run without gossip.keys. Any process that can reach the port can then join the cluster. Intended for trials on a single
+  # machine.
   # Range: true or false. Default: false. Flag: --insecure.
   insecure: false
 
-  # Time until a node that does not respond is considered down: 0.5 to 1 s (fast), or 2 to 3 s (mid) for machines or networks that
-  # often stall.
+  # How quickly an unresponsive node is considered down: after 0.5 to 1 s with fast, or after 2 to 3 s with mid. Use mid for
+  # machines or networks that often stall.
   # Range: fast or mid. Default: fast. Flag: --gossip-profile.
   profile: fast
 
-  # Number of nodes that hold each range: its owner and the replicas that can take over. It must be the same on all nodes. With
-  # fewer nodes than this, every node holds all ranges.
+  # Number of nodes that hold each range: its owner and the replicas that can take over. The value must be the same on all nodes.
+  # If the cluster has fewer nodes than copies, every node holds all ranges.
   # Range: 1 to 7. Default: 2. Flag: --copies.
   copies: 2
 
 store:
   # Object store for the control log, leases, manifests, snapshots and event history; shared by all nodes of a cluster. If it is
-  # not set, a folder in node.data is used. At each start the node tests conditional writes, and refuses a store without them.
+  # not set, a folder in node.data is used. At each startup, the node checks that the store supports conditional writes, and
+  # refuses to use a store that does not.
   # Range: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///FOLDER. Default: not set. Flag: --store.
   url: ~
 
@@ -135,13 +141,14 @@ store:
   # Range: http://HOST:PORT or https://HOST:PORT. Default: not set. Flag: --store-endpoint.
   endpoint: ~
 
-  # Region of an S3 bucket. Defaults to AWS_REGION; failing that, to us-east-1 if an endpoint is set, or to the region of the AWS
-  # profile or instance. There is no setting for credentials. They come from the environment, the profile (AWS_PROFILE), the pod's
-  # role (web identity) or the instance role, in this order.
+  # Region of an S3 bucket. Defaults to AWS_REGION. If that variable is not set, the default is us-east-1 for a custom endpoint,
+  # and otherwise the region of the AWS profile or instance. There is no setting for credentials, which come from the environment,
+  # the profile (AWS_PROFILE), the pod's role (web identity) or the instance role, in this order.
   # Range: name of a region. Default: not set. Flag: --store-region.
   region: ~
 
-  # Put the bucket's name into the path of a request instead of the host name. auto: true if there is an endpoint.
+  # Put the bucket's name into the path of a request instead of the host name. With auto, path-style requests are used if an
+  # endpoint is set.
   # Range: auto, true or false. Default: auto. Flag: --store-path-style.
   path_style: auto
 
@@ -149,32 +156,32 @@ store:
   # Range: bucket, AES256 or aws:kms. Default: bucket. Flag: --store-sse.
   sse: bucket
 
-  # KMS key for store.sse aws:kms. If it is not set, the AWS managed key for S3 is used.
+  # KMS key to use when store.sse is aws:kms. If it is not set, the AWS managed key for S3 is used.
   # Range: id, alias or ARN of a key. Default: not set. Flag: --store-kms-key.
   kms_key: ~
 
-  # Whether requests to buckets, and for their credentials, go through an HTTP proxy. With env, the node follows HTTPS_PROXY,
+  # Whether bucket requests, including requests for credentials, go through an HTTP proxy. With env, the node uses HTTPS_PROXY,
   # HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.
   # Range: off or env. Default: off. Flag: --store-proxy.
   proxy: off
 
-  # Interval between snapshots of a range. After a crash, later records are replayed from the log. A shorter interval means less
-  # to replay and more requests to the store.
+  # Interval between snapshots of a range. After a crash, the records since the last snapshot are replayed from the log. A shorter
+  # interval means fewer records to replay, but more requests to the store.
   # Range: 1s to 1h. Default: 60s. Flag: --snapshot-interval.
   snapshot_interval: 60s
 
-  # Age at which replaced snapshot parts are deleted. An erasure is not complete until then. Nodes look for such parts and for
-  # other old objects every 10 minutes, or at this interval if it is shorter.
+  # Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have been deleted. Nodes look
+  # for such parts and for other old objects every 10 minutes, or at this interval if it is shorter.
   # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
   garbage_age: 1h
 
-  # Price list for the cost of requests to S3 in `featuregrid status`.
+  # Price list that `featuregrid status` uses to estimate the cost of S3 requests.
   # Range: us-east-1 (S3 Standard in that region) or off. Default: us-east-1. Flag: --store-prices.
   prices: us-east-1
 
 history:
   # Interval at which new events are written to store.url as Parquet, for training sets that need events older than the topic's
-  # retention. The node reads the topic a second time for this. Without store.url nothing is written.
+  # retention. To write these files, the node reads the topic a second time. If store.url is not set, nothing is written.
   # Range: 1s to 1h, or off. Default: 5m. Flag: --history-every.
   every: 5m
 
@@ -182,8 +189,8 @@ history:
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --history-keep.
   keep: forever
 
-  # How long after the end of a day each partition's files for that day are merged. During the merge, other tools can briefly see
-  # a row twice. Has no effect if history.every is off.
+  # How long to wait after a day ends before merging each partition's files for that day. During the merge, other tools can
+  # briefly see a row twice. Has no effect if history.every is off.
   # Range: 1h to 36500d, or off. Default: off. Flag: --history-compact-after.
   compact_after: off
 
@@ -194,7 +201,7 @@ backfill:
   rate: ~
 
   # Initial delay between repairs of a derived source. A repair replaces approximate lookups. The delay doubles, up to 6h, while
-  # new approximate lookups keep appearing. With off, their flags remain until you run `apply --refill`.
+  # new approximate lookups keep appearing. With off, the affected values stay flagged until you run `apply --refill`.
   # Range: 1s to 6h, or off. Default: 1m. Flag: --backfill-repair.
   repair: 1m
 
@@ -218,8 +225,8 @@ serve:
   # Range: true or false. Default: false. Flag: --http-events.
   http_events: false
 
-  # Address of /metrics for Prometheus and of the probes /livez and /readyz. An address that is already in use is handled as for
-  # serve.feast.
+  # Address of /metrics for Prometheus and of the probes /livez and /readyz. If the address is already in use, the node behaves as
+  # described for serve.feast.
   # Range: HOST:PORT, or off. Default: 127.0.0.1:9464. Flag: --metrics.
   metrics: 127.0.0.1:9464
 
@@ -228,16 +235,17 @@ serve:
   # Range: 1 to 65536. Default: 4096. Flag: --max-reads.
   max_reads: 4096
 
-  # Maximum age of the state that is used for reads without `max_staleness`, after the node starts with the brokers or a source
-  # unavailable. Without brokers, the node is ready as long as its state is within this limit.
+  # Allows the node to serve stale state if the brokers or a source are unavailable when it starts. The value is the maximum age
+  # of that state for reads that do not set `max_staleness`. While the brokers are unavailable, the node reports itself as ready
+  # as long as its state is within this limit.
   # Range: 1s to 36500d, or off. Default: off. Flag: --outage-staleness.
   outage_staleness: off
 
 tls:
   # Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual TLS for all connections
-  # between nodes and from gRPC clients; commands read this section from FEATUREGRID_CONFIG or the environment. You can replace
-  # the files at any time: new connections use them after a second. Without access.file, Feast's API and /metrics stay without
-  # TLS, and serve.feast is off unless you set it.
+  # between nodes and from gRPC clients. Command-line tools read the tls settings from FEATUREGRID_CONFIG or the environment. You
+  # can replace the files at any time, and new connections use the new files after a second. If access.file is not set, Feast's
+  # API and /metrics do not use TLS, and serve.feast is off unless you set it.
   # Range: path of a PEM file. Default: not set. Flag: --tls-ca.
   ca: ~
 
@@ -249,13 +257,14 @@ tls:
   # Range: path of a PEM file. Default: not set. Flag: --tls-key.
   key: ~
 
-  # DNS name in the certificates of all nodes. Nodes and clients check it instead of the node's address.
+  # DNS name in the certificates of all nodes. Nodes and clients verify a node's certificate against this name instead of the
+  # node's address.
   # Range: a host name. Default: featuregrid. Flag: --tls-name.
   name: featuregrid
 
-  # Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. Nodes always present one to
-  # each other.
-  # Range: required, or optional, which needs access.file. Default: required. Flag: --tls-clients.
+  # Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. Nodes always present
+  # certificates to each other.
+  # Range: required or optional (optional needs access.file). Default: required. Flag: --tls-clients.
   clients: required
 
 access:
@@ -278,37 +287,38 @@ access:
   # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount. Flag: --access-service-account.
   service_account: /var/run/secrets/kubernetes.io/serviceaccount
 
-  # API token or JWT that commands send to a node, only over TLS or to loopback. If it is not set, they use FEATUREGRID_TOKEN. A
-  # node does not use it.
+  # API token or JWT that command-line tools send to a node. The token is sent only over TLS or to a loopback address. Defaults to
+  # FEATUREGRID_TOKEN. Nodes do not use this setting.
   # Range: the token, or file:PATH. Default: not set.
   token: ~
 
 console:
-  # Address of the web console. If tls.ca is set, the console is off unless you set this address. An address that is already in
-  # use is handled as for serve.feast.
+  # Address of the web console. If tls.ca is set, the console is off unless you set this address. If the address is already in
+  # use, the node behaves as described for serve.feast.
   # Range: HOST:PORT, or off. Default: 127.0.0.1:7480. Flag: --console.
   listen: 127.0.0.1:7480
 
-  # Roles that the console may use. Without operate, the console shows no entity keys or records. auto means all three roles on a
-  # loopback address, and only read otherwise.
-  # Range: auto, or some of read, define and operate, separated by commas. Default: auto. Flag: --console-roles.
+  # Roles that the console may use. Without the operate role, the console shows no entity keys or records. With auto, the console
+  # has all three roles on a loopback address, and only the read role on any other address.
+  # Range: auto, or a comma-separated list of roles (read, define, operate). Default: auto. Flag: --console-roles.
   roles: auto
 
-  # Host names under which browsers may open the console, besides localhost and IP addresses.
+  # Host names under which browsers may open the console, in addition to localhost and IP addresses.
   # Range: host names, separated by commas. Default: not set. Flag: --console-hosts.
   hosts: ~
 
 health:
-  # Rate at which a node samples the served rows of each view for feature health.
+  # Rate at which a node samples the served rows of each view to monitor feature health.
   # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
   sample: 100/s
 
-  # Which values of a push your models score, and feature health therefore samples: those from before the pushed event, or those
-  # from after it.
+  # Whether feature health monitoring samples the values from before or after a pushed event. Choose the values that your models
+  # score.
   # Range: before or after. Default: before. Flag: --health-push.
   push: before
 
-  # Interval at which a node stores the profiles of what it has served, and reads the profiles of the other nodes.
+  # Interval at which a node stores its profiles (the distributions of the values that it has served), and reads the other nodes'
+  # profiles.
   # Range: 1s to 1h. Default: 5m. Flag: --health-every.
   every: 5m
 
@@ -316,14 +326,14 @@ health:
   # Range: 1d to 36500d. Default: 14d. Flag: --health-keep.
   keep: 14d
 
-  # Population stability index above which a feature has drifted.
+  # Population stability index above which a feature is considered to have drifted.
   # Range: a number above 0. Default: 0.25. Flag: --health-drift.
   drift: 0.25
 
 schema_registry:
-  # Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in /apis/ccompat/v7.
-  # All nodes of a cluster must use the same registry. The first schema that the registry returns for an id is stored in the
-  # object store and never changes.
+  # URL of a Confluent-compatible schema registry, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in
+  # /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first schema that the registry returns for an id is
+  # stored in the object store and never changes.
   # Range: an http:// or https:// URL without a password. Default: not set. Flag: --schema-registry.
   url: ~
 
@@ -348,17 +358,20 @@ schema_registry:
   ca: ~
 
 kafka:
-  # Bootstrap servers. If they are not set, the log is a file in node.data, which `featuregrid push` writes.
-  # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --brokers.
+  # Bootstrap servers. If they are not set, the node uses a local log file in node.data, and you add events with `featuregrid
+  # push`.
+  # Range: a comma-separated list of HOST:PORT. Default: not set. Flag: --brokers.
   brokers: ~
 
-  # librdkafka settings under their original names, for consumers and producers. Secrets are never printed. File, environment and
-  # flags are merged setting by setting, so a password can come from FEATUREGRID_KAFKA__SETTINGS and the rest from the file.
-  # sasl.password and sasl.oauthbearer.client.secret may be file:PATH, which is read again each second.
-  # Range: a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line. Default: not set. Flag: --kafka-setting.
+  # librdkafka settings under their original names, for consumers and producers. Secrets are never printed. Values from the file,
+  # the environment and flags are merged setting by setting, so a password can come from FEATUREGRID_KAFKA__SETTINGS and the rest
+  # from the file. sasl.password and sasl.oauthbearer.client.secret may be given as file:PATH, in which case the file is reread
+  # every second.
+  # Range: a map of NAME: VALUE (the value ~ removes a setting), or NAME=VALUE, one per line. Default: not set. Flag:
+  # --kafka-setting.
   settings: ~
 
-  # Topic for dead-letter records; created if it is missing. If it is not set, they are written to a file in node.data.
+  # Topic for dead-letter records; created if it is missing. If no topic is set, dead letters are written to a file in node.data.
   # Range: name of a topic; needs kafka.brokers. Default: not set. Flag: --dead-letters.
   dead_letters: ~
 
@@ -368,7 +381,8 @@ kafka:
   group: auto
 
 sinks:
-  # Memory per sink for records that are waiting for a model or a destination. Further events wait in the log.
+  # Memory per sink for records that are waiting for a model or a destination. When the buffer is full, further events wait in the
+  # log.
   # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB. Flag: --sink-buffer.
   buffer: 64MiB
 
@@ -376,7 +390,7 @@ sinks:
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-files.
   keep_files: forever
 
-  # Retention of the dead letters of sinks. Expired ones can no longer be replayed.
+  # Retention of sink dead letters. Expired dead letters can no longer be replayed.
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-dead-letters.
   keep_dead_letters: forever
 
@@ -390,6 +404,6 @@ sinks:
 #     token: ~     # For HTTP and gRPC: a bearer token, or file:PATH.
 #     ca: ~        # PEM file with the CA certificates to trust instead of the system's.
 #     proxy: ~     # For HTTP and gRPC: a proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT.
-#     headers: ~   # For HTTP and gRPC: headers of every request as NAME=VALUE, one per line. A value, or all lines, may be file:PATH.
+#     headers: ~   # For HTTP and gRPC: headers to add to every request, as NAME=VALUE, one per line. Use file:PATH to read one value, or the whole list, from a file.
 #     cluster: ~   # Whether the URL points to a Redis cluster.
 #     settings: ~  # For Kafka: librdkafka settings as NAME=VALUE, one per line.

@@ -89,7 +89,7 @@ func (Status) EnumDescriptor() ([]byte, []int) {
 	return file_featuregrid_v1_featuregrid_proto_rawDescGZIP(), []int{0}
 }
 
-// Where the values of a feature are. It depends on them, so it can differ between replies.
+// The buffer that contains a feature's values. The kind depends on the values, so it can differ between replies.
 type PackedFeatures_Kind int32
 
 const (
@@ -265,7 +265,7 @@ func (DataType_Shape) EnumDescriptor() ([]byte, []int) {
 	return file_featuregrid_v1_featuregrid_proto_rawDescGZIP(), []int{25, 1}
 }
 
-// The next offset of each source partition.
+// A position in the log, given as the next offset to read in each source partition.
 type Token struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Offsets       map[uint32]uint64      `protobuf:"bytes,1,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
@@ -310,11 +310,11 @@ func (x *Token) GetOffsets() map[uint32]uint64 {
 	return nil
 }
 
-// Join key values in the entity's order, as text.
+// The join key values of one entity, as text, in the order of the entity's `join_keys`.
 type EntityKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Parts []string               `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
-	// The evaluation time for this entity. Defaults to that of the request.
+	// The evaluation time for this entity. Defaults to the request's evaluation time.
 	AsOfMicros    *int64 `protobuf:"varint,2,opt,name=as_of_micros,json=asOfMicros,proto3,oneof" json:"as_of_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -364,13 +364,14 @@ func (x *EntityKey) GetAsOfMicros() int64 {
 	return 0
 }
 
-// One join key of all rows, as text.
+// The values of one join key, as text, with one value for each row of the request.
 type KeyColumn struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Values []string               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
-	// The rows whose key is null. Views with this join key are NOT_FOUND there. Such a row has a placeholder in
-	// `values`, which should be the key of no entity, because nodes of earlier releases read it.
+	// The indexes of the rows in which this key is null. For these rows, views that use the key return NOT_FOUND. Each
+	// null row still needs a placeholder in `values`. Choose a placeholder that matches no entity, because nodes of
+	// earlier releases treat it as a real key.
 	Nulls         []uint32 `protobuf:"varint,3,rep,packed,name=nulls,proto3" json:"nulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -429,8 +430,9 @@ func (x *KeyColumn) GetNulls() []uint32 {
 
 type GetFeaturesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Entities of one type. All requested views must be keyed by it, or have no join keys. Set either `entities` or
-	// `keys`. If no view has join keys, both may be empty, which counts as one entity.
+	// The entities to read, all of the same type. Each requested view must either use that entity type or have no join
+	// keys. Set either `entities` or `keys`. If none of the views has join keys, you can leave both empty, and the reply
+	// contains one entity.
 	Entities []*EntityKey `protobuf:"bytes,1,rep,name=entities,proto3" json:"entities,omitempty"`
 	// Names of feature views. Set one of `views`, `service` and `features`.
 	Views []string `protobuf:"bytes,2,rep,name=views,proto3" json:"views,omitempty"`
@@ -438,33 +440,41 @@ type GetFeaturesRequest struct {
 	Service string `protobuf:"bytes,3,opt,name=service,proto3" json:"service,omitempty"`
 	// The evaluation time. Defaults to the node's current time.
 	AsOfMicros *int64 `protobuf:"varint,4,opt,name=as_of_micros,json=asOfMicros,proto3,oneof" json:"as_of_micros,omitempty"`
-	// Read only state at or after these offsets (read-your-writes). Waits at most until the call's deadline.
+	// Requires the state to have reached at least these offsets (read-your-writes). The node waits for such state until
+	// the call's deadline.
 	AtLeast *Token `protobuf:"bytes,5,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
-	// Request values for on-demand features. Each name must be declared under `request` of a requested view. An omitted
-	// value is the join key of the same name, or else null.
+	// Request values for on-demand features. Each name must be declared under `request` in one of the requested views. An
+	// omitted value defaults to the join key with the same name, or to null if there is no such key.
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
-	// Read only state that is at most this stale (see `staleness_micros`). Such state is served immediately, even while
-	// the node is catching up after its start; otherwise the call waits, at most until its deadline. If absent, state of
-	// any age is served, but never older state than was served before.
+	// The maximum acceptable staleness of the state (see `staleness_micros`). State within this limit is served
+	// immediately, even while the node is catching up after startup. If the state is too stale, the call waits for
+	// fresher state until its deadline. If this field is absent, the node serves state of any age, but never state that
+	// is older than what it served before.
 	MaxStalenessMicros *int64 `protobuf:"varint,7,opt,name=max_staleness_micros,json=maxStalenessMicros,proto3,oneof" json:"max_staleness_micros,omitempty"`
-	// Join keys by name, in columns of equal length. Each view takes those that it needs, so the views may have different
-	// entity types. In the reply, each row counts as one entity. Nodes without `Describe` ignore `keys` and `features`.
+	// The join keys by name, in columns of equal length. Each view uses only the columns that it needs, so the views can
+	// have different entity types. The reply treats each row as one entity. Older nodes that do not implement `Describe`
+	// ignore `keys` and `features`.
 	Keys []*KeyColumn `protobuf:"bytes,8,rep,name=keys,proto3" json:"keys,omitempty"`
-	// `VIEW:FEATURE`, or `VIEW` for all its features.
+	// The features to read. Each entry is `VIEW:FEATURE`, or `VIEW` for all of a view's features.
 	Features []string `protobuf:"bytes,9,rep,name=features,proto3" json:"features,omitempty"`
-	// Return vectors in `vectors`. Otherwise they are lists in `mixed`, which takes about three times the bytes.
+	// Return vectors in `FeatureColumn.vectors`. Otherwise, vectors are returned as lists in `mixed`, which are about
+	// three times as large.
 	PackedVectors bool `protobuf:"varint,10,opt,name=packed_vectors,json=packedVectors,proto3" json:"packed_vectors,omitempty"`
-	// Return `packed` instead of `features`. Nodes of earlier releases ignore it.
+	// Return the values in the reply's `packed` field instead of in `features`. Nodes of earlier releases ignore this
+	// option.
 	Packed bool `protobuf:"varint,11,opt,name=packed,proto3" json:"packed,omitempty"`
-	// The `layout` of an earlier packed reply, whose `columns` the client still has.
+	// The `layout` of an earlier packed reply whose `columns` the client has cached. If the layout is unchanged, the
+	// reply omits `columns`.
 	KnownLayout uint64 `protobuf:"fixed64,12,opt,name=known_layout,json=knownLayout,proto3" json:"known_layout,omitempty"`
-	// The read is a test or a look, and does not count for `Admin.GetUsage`.
+	// Marks the read as a test or an inspection, which `Admin.GetUsage` does not report as usage.
 	IsProbe bool `protobuf:"varint,13,opt,name=is_probe,json=isProbe,proto3" json:"is_probe,omitempty"`
-	// The caller's id for this call in the decision log of `service`, of at most 128 bytes. Do not hedge such a call.
+	// An id of up to 128 bytes that identifies this call in the decision log of `service`. Do not hedge a call that has a
+	// decision id (that is, do not send a second copy to another node).
 	DecisionId string `protobuf:"bytes,14,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
-	// The number of the first row in that log, if the rows of one decision are divided among several calls.
+	// The row number that the decision log assigns to this call's first row. Set this field if you split the rows of one
+	// decision across several calls.
 	FirstRow uint32 `protobuf:"varint,15,opt,name=first_row,json=firstRow,proto3" json:"first_row,omitempty"`
-	// Return `spine`. Nodes of earlier releases ignore it.
+	// Include `spine` in the reply. Nodes of earlier releases ignore this option.
 	WithSpine     bool `protobuf:"varint,16,opt,name=with_spine,json=withSpine,proto3" json:"with_spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -612,7 +622,7 @@ func (x *GetFeaturesRequest) GetWithSpine() bool {
 	return false
 }
 
-// A lossless value in a column that cannot be packed.
+// A single value, represented without loss. Used in columns whose values do not fit one of the packed types.
 type Value struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -734,17 +744,18 @@ type isValue_Kind interface {
 }
 
 type Value_Int struct {
-	// An integer that fits 64 bits.
+	// An integer that fits in 64 bits.
 	Int int64 `protobuf:"zigzag64,1,opt,name=int,proto3,oneof"`
 }
 
 type Value_Decimal struct {
-	// A decimal or a larger integer, as text without trailing zeros after the point.
+	// A decimal, or an integer that needs more than 64 bits. Written as text, without trailing zeros after the decimal
+	// point.
 	Decimal string `protobuf:"bytes,2,opt,name=decimal,proto3,oneof"`
 }
 
 type Value_Float struct {
-	// A mean, rounded once to the nearest even double.
+	// A mean, rounded once to the nearest double, with ties to even.
 	Float float64 `protobuf:"fixed64,3,opt,name=float,proto3,oneof"`
 }
 
@@ -757,7 +768,8 @@ type Value_Text struct {
 }
 
 type Value_List struct {
-	// A list, in the order that the operator defines. A null item has no kind, and a timestamp is an `int`.
+	// A list, in the order that the operator defines. A null item is a `Value` with no `kind` set, and a timestamp is
+	// stored as an `int`.
 	List *Mixed `protobuf:"bytes,6,opt,name=list,proto3,oneof"`
 }
 
@@ -785,7 +797,7 @@ type Counts struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Values []*Value               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
 	Counts []uint64               `protobuf:"varint,2,rep,packed,name=counts,proto3" json:"counts,omitempty"`
-	// Events whose values exceeded the limit of distinct values.
+	// The number of events whose values are not listed, because the limit on distinct values was exceeded.
 	Other         uint64 `protobuf:"varint,3,opt,name=other,proto3" json:"other,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -886,7 +898,7 @@ func (x *Ints) GetValues() []int64 {
 	return nil
 }
 
-// unscaled x 10^-scale
+// Decimal numbers. Each number equals `unscaled` x 10^-`scale`.
 type Decimals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Unscaled      []int64                `protobuf:"zigzag64,1,rep,packed,name=unscaled,proto3" json:"unscaled,omitempty"`
@@ -939,7 +951,7 @@ func (x *Decimals) GetScale() uint32 {
 	return 0
 }
 
-// `dimension` numbers for each entity, also for those without a value.
+// One vector of `dimension` numbers for each entity, including entities that have no value.
 type Vectors struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []float32              `protobuf:"fixed32,1,rep,packed,name=values,proto3" json:"values,omitempty"`
@@ -1172,7 +1184,7 @@ func (x *Bools) GetValues() []bool {
 // declared type. The call fails if a value cannot be converted.
 type RequestColumn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As declared, without `request.`.
+	// The name as it is declared in the view, without the `request.` prefix.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Absent if no entity has a value. A number may use any numeric kind and is rounded half to even to the declared
 	// scale. A timestamp may also be an integer of milliseconds since 1970. Text is parsed as the declared type: digits,
@@ -1189,8 +1201,9 @@ type RequestColumn struct {
 	Values isRequestColumn_Values `protobuf_oneof:"values"`
 	// 0-based indexes of the entities whose value is null. Their items in `values` are ignored.
 	Nulls []uint32 `protobuf:"varint,8,rep,packed,name=nulls,proto3" json:"nulls,omitempty"`
-	// For a list or a vector: the number of items of each entity, or a single number for a list that holds for all.
-	// `values` then has the items of all lists in a row. Without `lengths`, each text in `values` is a list in JSON.
+	// For a list or a vector: the number of items for each entity. To send the same list for all entities, give a single
+	// number. If `lengths` is set, `values` contains the items of all lists, one list after another. Otherwise, each text
+	// in `values` is a list written as JSON.
 	Lengths []uint32 `protobuf:"varint,9,rep,packed,name=lengths,proto3" json:"lengths,omitempty"`
 	// With `lengths`: the 0-based indexes in `values` of the items that are null.
 	NullItems     []uint32 `protobuf:"varint,10,rep,packed,name=null_items,json=nullItems,proto3" json:"null_items,omitempty"`
@@ -1357,7 +1370,7 @@ func (*RequestColumn_Bools) isRequestColumn_Values() {}
 
 func (*RequestColumn_TimestampsMicros) isRequestColumn_Values() {}
 
-// One feature for all entities of the request, in their order.
+// The values of one feature for all requested entities, in request order.
 type FeatureColumn struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	View    string                 `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -1376,13 +1389,14 @@ type FeatureColumn struct {
 	Values isFeatureColumn_Values `protobuf_oneof:"values"`
 	// `statuses` and `flags` have one item per entity, or a single item that applies to all.
 	Statuses []Status `protobuf:"varint,7,rep,packed,name=statuses,proto3,enum=featuregrid.v1.Status" json:"statuses,omitempty"`
-	// Bit 0 (rounded): the evaluation time or the tail of an exact window was rounded.
+	// Bit 0 (rounded): the evaluation time, or the start of an exact window, was rounded.
 	// Bit 1 (inexact_input): an input was not a valid number of its type.
-	// Bit 2 (partial_coverage): only events since a change of the definitions are included.
+	// Bit 2 (partial_coverage): the value includes only the events since a definition change.
 	// Bit 3: there is no value. See `statuses` for the reason, and ignore the item in `values`.
 	Flags []uint32 `protobuf:"varint,8,rep,packed,name=flags,proto3" json:"flags,omitempty"`
-	// Set for a push, and if a read has `keys`, a table, a joined view or timestamps, also if no entity has a value.
-	// Timestamps are in `ints`.
+	// The feature's type. Set in replies to a push, and in replies to a read that involves `keys`, a table, a joined view
+	// or timestamps. In these cases, the type is set even if no entity has a value. Timestamp values are returned in
+	// `ints`.
 	Type          *DataType `protobuf:"bytes,11,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1569,21 +1583,23 @@ func (*FeatureColumn_Texts) isFeatureColumn_Values() {}
 
 func (*FeatureColumn_Vectors) isFeatureColumn_Values() {}
 
-// Metadata shared by all features of one view. Each list has one item per entity of the request. A joined view has a
-// column for each of its joins too. Its own has an empty token, and the largest staleness of its joins.
+// Metadata shared by all features of one view. Each list has one item per requested entity. For a joined view, the
+// reply contains one `ViewColumn` for the view itself and one for each of its joins. The joined view's own column has
+// an empty token, and reports the largest staleness of any of its joins.
 type ViewColumn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	View  string                 `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
 	// The evaluation time that was used.
 	EffectiveInstantsMicros []int64 `protobuf:"zigzag64,2,rep,packed,name=effective_instants_micros,json=effectiveInstantsMicros,proto3" json:"effective_instants_micros,omitempty"`
-	// The time of the entity's newest visible event in this view; the minimum int64 if there is none.
+	// The time of the entity's newest visible event in this view, or the minimum int64 value if there is no such event.
 	NewestEventsMicros []int64 `protobuf:"zigzag64,3,rep,packed,name=newest_events_micros,json=newestEventsMicros,proto3" json:"newest_events_micros,omitempty"`
 	// The ownership epoch of the entity's range.
 	Epochs []uint64 `protobuf:"varint,4,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
 	// The index of the entity's token in the response's `tokens`.
 	Tokens []uint32 `protobuf:"varint,5,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
-	// An upper bound, by the node's clock, on how long events of the view's source have been in the log without being
-	// included in the values. The maximum int64 if unknown. One item per entity, or a single item that applies to all.
+	// How far the values may lag behind the log: an upper bound on how long an event of the view's source has been in the
+	// log without being included. Measured by the node's clock, and set to the maximum int64 value if unknown. The list
+	// has one item per entity, or a single item that applies to all.
 	StalenessMicros []int64 `protobuf:"varint,6,rep,packed,name=staleness_micros,json=stalenessMicros,proto3" json:"staleness_micros,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1667,21 +1683,22 @@ type GetFeaturesResponse struct {
 	Views    []*ViewColumn          `protobuf:"bytes,2,rep,name=views,proto3" json:"views,omitempty"`
 	// The version of the definitions that was used.
 	ControlIndex uint64 `protobuf:"varint,3,opt,name=control_index,json=controlIndex,proto3" json:"control_index,omitempty"`
-	// The offsets of the state that was read. With the control index and the evaluation time, they reproduce the values
-	// bit for bit.
+	// The offsets of the state that was read. These offsets, the control index and the evaluation time are enough to
+	// reproduce the values bit for bit.
 	Tokens []*Token `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// The names of the sources by id (see `SourceDescription`). Set where types are. A source that the caller
-	// may not see has an empty name.
+	// The source names, indexed by source id (see `SourceDescription`). Set whenever `FeatureColumn.type` is set. The
+	// name is empty if the caller is not allowed to see the source.
 	Sources []string `protobuf:"bytes,5,rep,name=sources,proto3" json:"sources,omitempty"`
-	// Takes the place of `features` if the request asks for it.
+	// Replaces `features` if the request sets `packed`.
 	Packed *PackedFeatures `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
-	// A sentence for each deprecated object that the read uses. A client shows each of them once.
+	// One message for each deprecated object that the read uses. A client shows each message once.
 	Deprecations []string `protobuf:"bytes,7,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
-	// The request values that the requested features need, and that nothing supplies. They are null. A client shows each
-	// name once.
+	// The names of request values that the requested features need but that were not supplied. These values are treated
+	// as null. A client shows each name once.
 	MissingRequestValues []string `protobuf:"bytes,8,rep,name=missing_request_values,json=missingRequestValues,proto3" json:"missing_request_values,omitempty"`
-	// With `with_spine`, a JSON object for each entity from which a training set reproduces its values: the join keys,
-	// the request values, `as_of`, `control_index` and `tokens`. It is `null` if one name had two different values.
+	// Set if the request sets `with_spine`. For each entity, a JSON object that a training set can use to reproduce the
+	// entity's values. The object contains the join keys, the request values, `as_of`, `control_index` and `tokens`. The
+	// entry is `null` if the same name had two different values.
 	Spine         []string `protobuf:"bytes,9,rep,name=spine,proto3" json:"spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1780,32 +1797,35 @@ func (x *GetFeaturesResponse) GetSpine() []string {
 	return nil
 }
 
-// The values of a reply in one buffer for each type. A buffer has the features of its kinds in their order, each with an
-// item for every entity. Numbers are little-endian, and the item of a null is zero.
+// The values of a reply, packed into one buffer per type. Each buffer contains the features of that type in reply
+// order, with one item per entity for each feature. Numbers are little-endian, and a null is stored as zero.
 type PackedFeatures struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Entities uint32                 `protobuf:"varint,1,opt,name=entities,proto3" json:"entities,omitempty"`
 	// Identifies the names, types and order of the features. It is never 0.
 	Layout uint64 `protobuf:"fixed64,2,opt,name=layout,proto3" json:"layout,omitempty"`
-	// `view`, `feature` and `type` of each feature. Empty if `layout` is the request's `known_layout`.
+	// The `view`, `feature` and `type` of each feature. Empty if `layout` equals the request's `known_layout`.
 	Columns []*FeatureColumn `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"`
 	// One byte for each feature: its `Kind`.
 	Kinds []byte `protobuf:"bytes,4,opt,name=kinds,proto3" json:"kinds,omitempty"`
 	// One byte for each feature: the scale of its decimals, or 0.
 	Scales []byte `protobuf:"bytes,5,opt,name=scales,proto3" json:"scales,omitempty"`
-	// Signed integers of 64 bits.
+	// Signed 64-bit integers.
 	Ints []byte `protobuf:"bytes,6,opt,name=ints,proto3" json:"ints,omitempty"`
-	// Floats of 64 bits.
+	// 64-bit floats.
 	Floats []byte `protobuf:"bytes,7,opt,name=floats,proto3" json:"floats,omitempty"`
-	// One byte each: 0 or 1.
+	// One byte per value: 0 or 1.
 	Bools []byte `protobuf:"bytes,8,opt,name=bools,proto3" json:"bools,omitempty"`
-	// One buffer for each feature, with `dimension` floats of 32 bits for each entity.
+	// One buffer per vector feature. For each entity, the buffer contains `dimension` 32-bit floats.
 	Vectors [][]byte `protobuf:"bytes,9,rep,name=vectors,proto3" json:"vectors,omitempty"`
-	// Only the `values` of each feature with texts, lists, counts, or numbers beyond 64 bits.
+	// The features whose values are text, lists, counts, or numbers that need more than 64 bits. Only `values` is set in
+	// each column.
 	Others []*FeatureColumn `protobuf:"bytes,10,rep,name=others,proto3" json:"others,omitempty"`
-	// Bit feature x entities + entity is set for a null, from the lowest bit of the first byte. Empty if there is none.
+	// A bitmap of null values, starting at the lowest bit of the first byte. A value's bit number is (feature index x
+	// `entities`) + entity index. Empty if no value is null.
 	Nulls []byte `protobuf:"bytes,11,opt,name=nulls,proto3" json:"nulls,omitempty"`
-	// One byte for each value, in the same order, or a single one for all: its `Status` + 16 x its `FeatureColumn.flags`.
+	// One byte per value, in the same order as `nulls`, or a single byte that applies to all values. Each byte equals the
+	// value's `Status` + (16 x its `FeatureColumn.flags`).
 	States        []byte `protobuf:"bytes,12,opt,name=states,proto3" json:"states,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1932,27 +1952,31 @@ type PushRequest struct {
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
 	// The record key, which determines the partition. Defaults to the join key of the oldest view that accepts the event.
-	// With `event_id`, it is that of the source's oldest view, or the id if that key is null.
-	// Set it if your producers use another key, so that duplicates of an event reach the same partition.
+	// From format level 5, a source with an `event_id` has a different default: the join key of the source's oldest view,
+	// or the event id if that key is null. Set this field if your producers use a different key, so that duplicates of an
+	// event reach the same partition.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.
 	Views []string `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`
 	// The name of the feature service to return.
 	Service string `protobuf:"bytes,5,opt,name=service,proto3" json:"service,omitempty"`
-	// Request values of the event's entity, for the on-demand features in `before` and `after`. An omitted value is the
-	// join key of the same name, or else the event's declared field of that name, or else null.
+	// Request values for the event's entity, used by the on-demand features in `before` and `after`. An omitted value
+	// defaults to the join key with the same name, then to the event's declared field with that name, and finally to
+	// null.
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
-	// Needs format level 2.
+	// The record headers. Requires format level 2.
 	Headers []*Header `protobuf:"bytes,7,rep,name=headers,proto3" json:"headers,omitempty"`
-	// For a table: append a tombstone for `key`, instead of a payload. A table takes no `views` and returns no token;
-	// `Tables.SyncTable` waits for the record.
+	// For a table: append a tombstone for `key` instead of a payload. A push to a table does not accept `views` and
+	// returns no token. To wait until the record is served, call `Tables.SyncTable`.
 	Delete bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
-	// Also return the requested views that do not take the event, as `push_returns: all` on the source does. Their keys
-	// are the event's fields. If the source has no field for such a key, the push is refused, and nothing is appended.
+	// Also return the requested views that do not accept the event, as if the source had `push_returns: all`. The join
+	// keys for these views are read from the event's fields. If the source has no field for one of these keys, the push
+	// is refused, and nothing is appended.
 	AllFeatures bool `protobuf:"varint,9,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	// As in `GetFeaturesRequest`.
 	DecisionId string `protobuf:"bytes,10,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
-	// Return `spine` in `before` and `after`, with the keys and request values that were taken from the event.
+	// Include `spine` in `before` and `after`. The spine contains the keys and request values that were read from the
+	// event.
 	WithSpine     bool `protobuf:"varint,11,opt,name=with_spine,json=withSpine,proto3" json:"with_spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2065,7 +2089,7 @@ func (x *PushRequest) GetWithSpine() bool {
 	return false
 }
 
-// A header of a record.
+// A record header.
 type Header struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2118,29 +2142,33 @@ func (x *Header) GetValue() []byte {
 	return nil
 }
 
-// For a source with `explode`, the entity is that of the first row that a view takes, or with `all_features` that of
-// the record's first row. `before` is at the time of the oldest row; `event_micros` and `after` refer to the newest.
+// If the source uses `explode`, one record can contain several rows. The reply then describes the entity in the first
+// row that a view accepts or, with `all_features`, the entity in the record's first row. `before` is evaluated at the
+// time of the oldest row. `event_micros` and `after` refer to the newest row.
 type PushResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The event's position in the log. A read with `token` as `at_least` includes the event.
-	Partition   uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Offset      uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// `partition` and `offset` give the event's position in the log.
+	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset    uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// A read that passes this token as `at_least` includes the event.
 	Token       *Token `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
 	EventMicros int64  `protobuf:"varint,4,opt,name=event_micros,json=eventMicros,proto3" json:"event_micros,omitempty"`
-	// The features of the event's entity at the event time, without this event and later ones.
+	// The features of the event's entity at the event time, excluding this event and any later events.
 	Before *GetFeaturesResponse `protobuf:"bytes,5,opt,name=before,proto3" json:"before,omitempty"`
 	// The same features one microsecond later, including this event.
 	After *GetFeaturesResponse `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
-	// Says that the event is late, and describes its values that could not be used. Empty if nothing is wrong.
+	// A message that says whether the event is late, and which of its values could not be used. Empty if there is no
+	// problem.
 	Warning string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
-	// Whether the event is known to be late. It is then in the log, but in no feature.
+	// Whether the event is known to be late. A late event is stored in the log, but is not included in any feature.
 	Late bool `protobuf:"varint,8,opt,name=late,proto3" json:"late,omitempty"`
-	// As in `GetFeaturesResponse`, for the source.
+	// Deprecation messages for the source, as in `GetFeaturesResponse`.
 	Deprecations []string `protobuf:"bytes,9,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
-	// The requested views that `before` and `after` lack, because they do not take the event. A client shows each once.
+	// The requested views that are missing from `before` and `after` because they do not accept the event. A client shows
+	// each name once.
 	OmittedViews []string `protobuf:"bytes,10,rep,name=omitted_views,json=omittedViews,proto3" json:"omitted_views,omitempty"`
-	// Confirms that all requested views are returned, as `PushRequest.all_features` or `push_returns: all` demands. Nodes
-	// of earlier releases ignore that request, and never set this.
+	// Confirms that all requested views were returned, as specified by `PushRequest.all_features` or `push_returns: all`.
+	// Nodes of earlier releases ignore that request, and never set this field.
 	AllFeatures   bool `protobuf:"varint,11,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2255,9 +2283,9 @@ func (x *PushResponse) GetAllFeatures() bool {
 
 type PushManyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the source, which is no table.
+	// The name of the source. Tables are not accepted.
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
-	// At most 8,192.
+	// The events to append, up to 8,192.
 	Events        []*PushedEvent `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2307,7 +2335,7 @@ func (x *PushManyRequest) GetEvents() []*PushedEvent {
 	return nil
 }
 
-// Its fields are those of `PushRequest`.
+// One event in a batch. The fields have the same meaning as in `PushRequest`.
 type PushedEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Payload       []byte                 `protobuf:"bytes,1,opt,name=payload,proto3" json:"payload,omitempty"`
@@ -2370,19 +2398,19 @@ func (x *PushedEvent) GetHeaders() []*Header {
 
 type PushManyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of events that are in the log now: all but the invalid ones.
+	// The number of events that were appended to the log. Only invalid events are left out.
 	Appended uint32 `protobuf:"varint,1,opt,name=appended,proto3" json:"appended,omitempty"`
-	// A read with this token as `at_least` includes them.
+	// A read that passes this token as `at_least` includes the appended events.
 	Token *Token `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
-	// The events that `Push` would refuse. They were not appended.
+	// The events that `Push` would refuse. These events were not appended.
 	Invalid []*EventProblem `protobuf:"bytes,3,rep,name=invalid,proto3" json:"invalid,omitempty"`
-	// The appended events that are in no feature.
+	// The appended events that are late, and are therefore not included in any feature.
 	Late []*EventProblem `protobuf:"bytes,4,rep,name=late,proto3" json:"late,omitempty"`
-	// The appended events whose lateness depends on their place among those of another producer.
+	// The appended events that may be late, depending on how they were interleaved with another producer's events.
 	MaybeLate []*EventProblem `protobuf:"bytes,5,rep,name=maybe_late,json=maybeLate,proto3" json:"maybe_late,omitempty"`
 	// The appended events with values that were rounded or could not be used.
 	Warnings []*EventProblem `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The declared fields that none of the events has.
+	// The declared fields that are missing from every event in the batch.
 	MissingFields []string `protobuf:"bytes,7,rep,name=missing_fields,json=missingFields,proto3" json:"missing_fields,omitempty"`
 	// As in `PushResponse`.
 	Deprecations  []string `protobuf:"bytes,8,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
@@ -2529,17 +2557,17 @@ func (x *EventProblem) GetMessage() string {
 	return ""
 }
 
-// The type of a feature or request value. It follows from the definitions, not from the data.
+// The type of a feature or request value. The type is determined by the definitions, not by the data.
 type DataType struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the value, of the items of a list, or of the values that are counted.
+	// The type of the value. For a list, the type of its items. For counts, the type of the counted values.
 	Kind  DataType_Kind  `protobuf:"varint,1,opt,name=kind,proto3,enum=featuregrid.v1.DataType_Kind" json:"kind,omitempty"`
 	Shape DataType_Shape `protobuf:"varint,2,opt,name=shape,proto3,enum=featuregrid.v1.DataType_Shape" json:"shape,omitempty"`
-	// The digits after the point of a decimal.
+	// For a decimal, the number of decimal places.
 	Scale uint32 `protobuf:"varint,3,opt,name=scale,proto3" json:"scale,omitempty"`
-	// The length of a vector, which is a list of floats of 32 bits. 0 for all other types.
+	// The length of a vector, which is a list of 32-bit floats. 0 for all other types.
 	Dimension uint32 `protobuf:"varint,4,opt,name=dimension,proto3" json:"dimension,omitempty"`
-	// The greatest length of a list that is no vector. 0 for all other types.
+	// The maximum length of a list. 0 for vectors and for all other types.
 	MaxLength     uint32 `protobuf:"varint,5,opt,name=max_length,json=maxLength,proto3" json:"max_length,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2648,14 +2676,15 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With limited rights, only what the caller may see. The source of such a view may have nothing but id and name, and
-	// the views of a joined view may be missing.
+	// If the caller's rights are limited, the description contains only the objects that the caller is allowed to see.
+	// The source of a visible view may then have only an id and a name, and the views that a joined view reads may be
+	// missing.
 	Description *Description `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// The version of the definitions. A read with another one means that the description is outdated.
+	// The version of the definitions. If a read returns a different control index, this description is outdated.
 	ControlIndex uint64 `protobuf:"varint,2,opt,name=control_index,json=controlIndex,proto3" json:"control_index,omitempty"`
-	// The release of the node.
+	// The node's release version.
 	Release string `protobuf:"bytes,3,opt,name=release,proto3" json:"release,omitempty"`
-	// HOST:PORT of the members that are not down. Empty for a single node.
+	// The address (HOST:PORT) of each cluster member that is not down. Empty for a single node.
 	Addresses     []string `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2719,7 +2748,8 @@ func (x *DescribeResponse) GetAddresses() []string {
 	return nil
 }
 
-// `featuregrid validate -o json` prints this message for a file, as `description`.
+// A description of the definitions. `featuregrid validate -o json` prints this message for a definitions file, under
+// the key `description`.
 type Description struct {
 	state       protoimpl.MessageState   `protogen:"open.v1"`
 	Project     string                   `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
@@ -2727,8 +2757,9 @@ type Description struct {
 	Views       []*ViewDescription       `protobuf:"bytes,3,rep,name=views,proto3" json:"views,omitempty"`
 	Services    []*ServiceDescription    `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
 	JoinedViews []*JoinedViewDescription `protobuf:"bytes,5,rep,name=joined_views,json=joinedViews,proto3" json:"joined_views,omitempty"`
-	// These two have only the objects with metadata.
-	Entities      []*NamedMetadata `protobuf:"bytes,6,rep,name=entities,proto3" json:"entities,omitempty"`
+	// Only the entities that have metadata.
+	Entities []*NamedMetadata `protobuf:"bytes,6,rep,name=entities,proto3" json:"entities,omitempty"`
+	// Only the sinks that have metadata.
 	Sinks         []*NamedMetadata `protobuf:"bytes,7,rep,name=sinks,proto3" json:"sinks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2813,18 +2844,18 @@ func (x *Description) GetSinks() []*NamedMetadata {
 	return nil
 }
 
-// What the definitions say about an object or a feature. It is absent where they say nothing. It can change while the
-// control index stays.
+// The metadata that the definitions declare for an object or a feature. This message is absent if no metadata is
+// declared. Metadata can change without a change to the control index.
 type Metadata struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Plain text.
 	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// A feature without an owner of its own has that of its view.
+	// A feature without its own owner inherits the owner of its view.
 	Owner string `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
-	// A tag from a list has an empty value.
+	// If the tags are declared as a list, each tag has an empty value.
 	Tags        map[string]string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	IsProtected bool              `protobuf:"varint,4,opt,name=is_protected,json=isProtected,proto3" json:"is_protected,omitempty"`
-	// What to use instead. Empty unless it is deprecated.
+	// What to use instead. Empty unless the object or feature is deprecated.
 	Deprecated    string `protobuf:"bytes,5,opt,name=deprecated,proto3" json:"deprecated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2949,22 +2980,23 @@ func (x *NamedMetadata) GetMetadata() *Metadata {
 
 type SourceDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In a token, a partition of this source is id x 2^20 + its number.
+	// The source id. Tokens identify each partition of this source as (id x 2^20) + partition number.
 	Id   uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The fields that are read from records; computed ones are left out.
+	// The fields that are read from records. Computed fields are omitted.
 	Fields         []*SourceField `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
 	EventTimestamp *SourceField   `protobuf:"bytes,4,opt,name=event_timestamp,json=eventTimestamp,proto3" json:"event_timestamp,omitempty"`
 	// Absent if the source does not drop duplicates.
 	EventId *SourceField `protobuf:"bytes,5,opt,name=event_id,json=eventId,proto3" json:"event_id,omitempty"`
-	// A table is a source and a view of the same name.
+	// Whether this source is a table. A table is described as both a source and a view, with the same name.
 	IsTable  bool      `protobuf:"varint,6,opt,name=is_table,json=isTable,proto3" json:"is_table,omitempty"`
 	Metadata *Metadata `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// For a derived source, the source whose events it has.
+	// For a derived source, the name of the parent source that supplies its events.
 	Parent string `protobuf:"bytes,8,opt,name=parent,proto3" json:"parent,omitempty"`
-	// Of a derived source that is in force. `fields` has each result that it uses, as LOOKUP.RESULT.
+	// The lookups of a derived source, once that source is in effect. Each lookup result that the source uses appears in
+	// `fields` as LOOKUP.RESULT.
 	Lookups []*LookupDescription `protobuf:"bytes,9,rep,name=lookups,proto3" json:"lookups,omitempty"`
-	// The fields that identify a row, if each record replaces one.
+	// For a change data capture (CDC) source, the fields that identify the row that each record replaces.
 	RowKey []string `protobuf:"bytes,10,rep,name=row_key,json=rowKey,proto3" json:"row_key,omitempty"`
 	// Whether the source has `push_returns: all`.
 	PushReturnsAll bool `protobuf:"varint,11,opt,name=push_returns_all,json=pushReturnsAll,proto3" json:"push_returns_all,omitempty"`
@@ -3135,9 +3167,11 @@ func (x *LookupDescription) GetView() string {
 type SourceField struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Its place in the payload, outermost first, with list indexes as digits. Empty if it is not in the payload.
+	// The field's path in the payload, outermost name first. List indexes are written as digits. Empty if the field is
+	// not read from the payload.
 	Path []string `protobuf:"bytes,2,rep,name=path,proto3" json:"path,omitempty"`
-	// Whether it declares a unit, zone, pattern or encoding. Clients must then leave its values as they are.
+	// Whether the field declares a unit, zone, pattern or encoding. If so, clients must send the field's values
+	// unchanged.
 	HasFormat     bool `protobuf:"varint,3,opt,name=has_format,json=hasFormat,proto3" json:"has_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3200,11 +3234,11 @@ type ViewDescription struct {
 	Source   string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	Entity   string                 `protobuf:"bytes,3,opt,name=entity,proto3" json:"entity,omitempty"`
 	JoinKeys []string               `protobuf:"bytes,4,rep,name=join_keys,json=joinKeys,proto3" json:"join_keys,omitempty"`
-	// In the order of replies.
+	// The features, in the order in which replies list them.
 	Features []*TypedName `protobuf:"bytes,5,rep,name=features,proto3" json:"features,omitempty"`
 	Request  []*TypedName `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	Metadata *Metadata    `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// Whether the view has a `where`, and so may not take an event of its source.
+	// Whether the view has a `where` filter, and therefore might not accept every event from its source.
 	HasFilter     bool `protobuf:"varint,8,opt,name=has_filter,json=hasFilter,proto3" json:"has_filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3296,15 +3330,15 @@ func (x *ViewDescription) GetHasFilter() bool {
 	return false
 }
 
-// A view that is computed from other views at read time. It is read like any other.
+// A view that is computed from other views at read time. You read a joined view like any other view.
 type JoinedViewDescription struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Joins    []*JoinDescription     `protobuf:"bytes,2,rep,name=joins,proto3" json:"joins,omitempty"`
 	JoinKeys []string               `protobuf:"bytes,3,rep,name=join_keys,json=joinKeys,proto3" json:"join_keys,omitempty"`
-	// In the order of replies.
+	// The features, in the order in which replies list them.
 	Features []*TypedName `protobuf:"bytes,4,rep,name=features,proto3" json:"features,omitempty"`
-	// Includes those that it passes on to its joins.
+	// The request values, including those that the joined view passes on to its joins.
 	Request       []*TypedName `protobuf:"bytes,5,rep,name=request,proto3" json:"request,omitempty"`
 	Metadata      *Metadata    `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3387,7 +3421,8 @@ type JoinDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	View  string                 `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	// The name of its `ViewColumn`: that of the view, or `JOINED_VIEW.JOIN` if the join has a `key`.
+	// The name of this join's `ViewColumn` in a reply: the name of the view, or `JOINED_VIEW.JOIN` if the join has a
+	// `key`.
 	Read          string `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3448,7 +3483,8 @@ type TypedName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Type  *DataType              `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// The sequence, or the list of records in a request, of which this is a field. Otherwise empty.
+	// If this is a field of a sequence, or of a list of records in a request, the name of that sequence or list.
+	// Otherwise empty.
 	Sequence      string    `protobuf:"bytes,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Metadata      *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3516,7 +3552,7 @@ func (x *TypedName) GetMetadata() *Metadata {
 type ServiceDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// `VIEW:FEATURE`, in the order of replies.
+	// The features as `VIEW:FEATURE`, in the order in which replies list them.
 	Features      []string  `protobuf:"bytes,2,rep,name=features,proto3" json:"features,omitempty"`
 	Metadata      *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3614,9 +3650,9 @@ type GetIdentityResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// `token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`; `anonymous` if the port needs no credential.
 	Identity string `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	// Some of read, push, define, operate and erase.
+	// The caller's roles. The possible roles are read, push, define, operate and erase.
 	Roles []string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
-	// Those of `roles` that it has only for some objects, each with a phrase that names them.
+	// The roles that the caller holds only for specific objects. Each role maps to a description of those objects.
 	Only          map[string]string `protobuf:"bytes,3,rep,name=only,proto3" json:"only,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

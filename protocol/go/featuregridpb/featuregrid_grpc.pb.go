@@ -32,17 +32,19 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// What clients use: reads, pushes, and the names and types of the definitions.
+// The service that clients use to read features, push events, and look up the names and types in the definitions.
 type FeatureGridClient interface {
 	// Returns the feature values of one or more entities at one evaluation time.
 	GetFeatures(ctx context.Context, in *GetFeaturesRequest, opts ...grpc.CallOption) (*GetFeaturesResponse, error)
-	// Appends an event to its source's log, waits until it is visible, and returns features before and after it.
+	// Appends an event to its source's log, and waits until reads include the event. Returns the feature values from
+	// before and after the event.
 	Push(ctx context.Context, in *PushRequest, opts ...grpc.CallOption) (*PushResponse, error)
-	// Appends the valid events of a batch in their order, and waits until they are visible. An error concerns all of them.
+	// Appends the valid events of a batch in order, and waits until reads include them. If the call returns an error, the
+	// error applies to the whole batch.
 	PushMany(ctx context.Context, in *PushManyRequest, opts ...grpc.CallOption) (*PushManyResponse, error)
 	// Returns the names and types of the active definitions, and the addresses of the nodes.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeResponse, error)
-	// Returns who the caller is for this node, and its roles.
+	// Returns the caller's identity and roles, as seen by this node.
 	GetIdentity(ctx context.Context, in *GetIdentityRequest, opts ...grpc.CallOption) (*GetIdentityResponse, error)
 }
 
@@ -108,17 +110,19 @@ func (c *featureGridClient) GetIdentity(ctx context.Context, in *GetIdentityRequ
 // All implementations must embed UnimplementedFeatureGridServer
 // for forward compatibility.
 //
-// What clients use: reads, pushes, and the names and types of the definitions.
+// The service that clients use to read features, push events, and look up the names and types in the definitions.
 type FeatureGridServer interface {
 	// Returns the feature values of one or more entities at one evaluation time.
 	GetFeatures(context.Context, *GetFeaturesRequest) (*GetFeaturesResponse, error)
-	// Appends an event to its source's log, waits until it is visible, and returns features before and after it.
+	// Appends an event to its source's log, and waits until reads include the event. Returns the feature values from
+	// before and after the event.
 	Push(context.Context, *PushRequest) (*PushResponse, error)
-	// Appends the valid events of a batch in their order, and waits until they are visible. An error concerns all of them.
+	// Appends the valid events of a batch in order, and waits until reads include them. If the call returns an error, the
+	// error applies to the whole batch.
 	PushMany(context.Context, *PushManyRequest) (*PushManyResponse, error)
 	// Returns the names and types of the active definitions, and the addresses of the nodes.
 	Describe(context.Context, *DescribeRequest) (*DescribeResponse, error)
-	// Returns who the caller is for this node, and its roles.
+	// Returns the caller's identity and roles, as seen by this node.
 	GetIdentity(context.Context, *GetIdentityRequest) (*GetIdentityResponse, error)
 	mustEmbedUnimplementedFeatureGridServer()
 }

@@ -47,7 +47,7 @@ pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<Str
         let as_of = rows.last().and_then(|row| row.time).map_or_else(|| TABLE_READ_TIME.to_owned(), next_whole_second);
         let records: Vec<_> = rows.iter().map(|row| format!("        - {}", record(source, row.number))).collect();
         format!(
-            "# The records are from the sample. `featuregrid test --update` rewrites the expected values.
+            "# These records come from the sample. To refresh the expected values, run `featuregrid test --update`.
 cases:
   first {section}:
     {section}:

@@ -90,11 +90,14 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     write_source_settings(source, name, topic, &entity, &mut lines);
     write_fields(source, &mut lines, &mut warnings);
     if let Some(op) = source.kind.op() {
-        lines.add_commented(format!("      {}: {}", op.name, names::path(&op.path)), "the kind of change");
+        lines.add_commented(
+            format!("      {}: {}", op.name, names::path(&op.path)),
+            "the type of change, such as an insert or a delete",
+        );
         lines.add(format!("    delete_if: {} == \"{}\"", op.name, op.delete));
     }
     if source.has_old_rows {
-        lines.add_commented("    keep_before: false", "the old row of each change is not stored");
+        lines.add_commented("    keep_before: false", "do not store the previous row that each change record includes");
     }
 
     if let Some(time) = time {
@@ -140,7 +143,7 @@ fn write_project_and_entity(
 ) {
     lines.add("# yaml-language-server: $schema=schema.json");
     lines.add(format!(
-        "# From a sample of {} records. For completion in editors, run `featuregrid schema > schema.json`.",
+        "# Generated from a sample of {} records. For editor completion, run `featuregrid schema > schema.json`.",
         source.rows
     ));
     // The inference has assumed this version's rules for reading values.
@@ -175,13 +178,17 @@ fn write_source_settings(source: &InferredSource, name: &str, topic: &str, entit
         format!("    kafka: {{ topic: {} }}", scalar(topic)),
         "without --brokers, a local log replaces the topic",
     );
-    lines
-        .add_commented(format!("    format: {}", source.format), "of the topic; files are recognized by their content");
+    lines.add_commented(
+        format!("    format: {}", source.format),
+        "the topic's format; a file's format is detected from its content",
+    );
     if source.kind.has_row_key() {
         let row_key: Vec<String> =
             source.fields.iter().filter(|field| field.is_row_key).map(|field| scalar(&field.name)).collect();
-        lines
-            .add_commented(format!("    row_key: [{}]", row_key.join(", ")), "a record replaces the row with this key");
+        lines.add_commented(
+            format!("    row_key: [{}]", row_key.join(", ")),
+            "each record replaces the row that has the same key",
+        );
     }
 }
 
@@ -232,12 +239,13 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
         let nulls: Vec<String> = source.nulls.iter().map(|null| scalar(null)).collect();
         lines.add_commented(
             format!("    nulls: [{}]", nulls.join(", ")),
-            "to keep these as text in a field, add `nulls: []`",
+            "read as null; to keep these as text, add `nulls: []` to the field",
         );
     }
 
     let left_out: Vec<String> = source.left_out.iter().take(10).map(|label| scalar(label)).collect();
-    let comment = (!left_out.is_empty()).then(|| format!("without the lists and bytes of {}", left_out.join(", ")));
+    let comment =
+        (!left_out.is_empty()).then(|| format!("omitted because they contain lists or bytes: {}", left_out.join(", ")));
     lines.add_commented("    fields:", comment.unwrap_or_default());
     for InferredField { name, column, is_key, is_row_key } in &source.fields {
         let line = format!("      {}: {{ {}, {} }}", scalar(name), place(&column.sampled), column.settings(is_table));
@@ -286,7 +294,7 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
     if can_be_late && let Some(limit) = limit_for(time.disorder, Span::seconds(60)) {
         lines.add_commented(
             format!("    allowed_lateness: {limit}"),
-            format!("an event is {} behind an earlier one", whole_seconds(time.disorder)),
+            format!("events in the sample are out of order by up to {}", whole_seconds(time.disorder)),
         );
     }
     if let Some((limit, why)) = required_skew(source) {
@@ -301,7 +309,10 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
 pub(crate) fn required_skew(source: &InferredSource) -> Option<(Span, String)> {
     let time = source.kind.time()?;
     let limit = limit_for(time.skew, SKEW_DEFAULT)?;
-    Some((limit, format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew))))
+    Some((
+        limit,
+        format!("an event's time is {} ahead of its record's timestamp; check the time zone", whole_seconds(time.skew)),
+    ))
 }
 
 /// A round limit with room for twice what was observed: 5 or 15 minutes, 1 or 6 hours, or whole days. `None` if the
@@ -331,7 +342,7 @@ fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
     if !conditions.is_empty() {
         lines.add_commented(
             format!("    where: {}", scalar(&conditions.join(" && "))),
-            "an event without a key would be a dead letter",
+            "skip events without a key, which would otherwise become dead letters",
         );
     }
 

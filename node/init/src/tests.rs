@@ -160,7 +160,10 @@ fn limits_of_a_topic_have_room_for_twice_what_was_seen() {
         assert_eq!(setting(&of_rows(&rows, &options).unwrap(), "allowed_lateness"), None);
     }
     let other_zone = at_times(&[NOON, "2026-01-01T13:00:00Z"]);
-    assert_refused(of_topic("u1", &other_zone, &options), "an event is 1h ahead of its record; check the zone");
+    assert_refused(
+        of_topic("u1", &other_zone, &options),
+        "an event's time is 1h ahead of its record's timestamp; check the time zone",
+    );
 }
 
 #[test]

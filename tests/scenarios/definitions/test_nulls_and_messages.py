@@ -173,8 +173,8 @@ def test_summary_has_shares_times_and_the_views_that_were_left_out(servers, pack
     content = definitions(shop=SALES)
     spine = SPINE.replace("user_id,", "shop,user_id,").replace("u1,", "s1,u1,")
     assert train(servers, content, CLEAN, spine)[1].stdout.splitlines()[3:] == [
-        "the spine has times from 2026-01-01T12:02:00Z to 2026-01-03T12:00:00Z",
-        "user_spend: 1 rows (50.0%) are NOT_FOUND; its events are from 2026-01-01T12:00:00Z to 2026-01-01T12:01:00Z",
+        "spine times range from 2026-01-01T12:02:00Z to 2026-01-03T12:00:00Z",
+        "user_spend: 1 rows (50.0%) are NOT_FOUND; event times range from 2026-01-01T12:00:00Z to 2026-01-01T12:01:00Z",
         "shop_sales: left out, because the spine has no column shop_id",
     ]
     (report,) = json_lines(train(servers, content, CLEAN, spine, "--report", "json")[1].stdout)

@@ -102,7 +102,7 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::Exists),
         "whether the condition is true for at least one item `x`",
     )
-    .null("null if the condition is never true, and is null for at least one item"),
+    .null("null if the condition is null for at least one item and true for none"),
     spec(
         "all",
         &[List, Variable, Condition],
@@ -110,7 +110,7 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::All),
         "whether the condition is true for every item `x`",
     )
-    .null("null if the condition is never false, and is null for at least one item"),
+    .null("null if the condition is null for at least one item and false for none"),
     spec(
         "filter",
         &[List, Variable, Condition],

@@ -1,5 +1,5 @@
 cases:
-  a payment leaves the hour but stays in the day:
+  an older payment counts toward the day but not the hour:
     events:
       payments:
         - { user_id: u1, amount: 12.50, ts: 2026-03-05T09:30:00Z }
@@ -11,4 +11,4 @@ cases:
         expect:
           user_spend:
             spend_1h: 34.99
-            spend_24h: 47.49  # all three
+            spend_24h: 47.49  # all three payments

@@ -1,4 +1,4 @@
-# The definitions of `featuregrid demo fraud`: thirty features of payments by user.
+# The definitions that `featuregrid demo fraud` uses: thirty payment features per user.
 version: 2
 project: payments
 entities:

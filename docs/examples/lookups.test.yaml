@@ -1,5 +1,5 @@
 cases:
-  only the second payment is above the mean of those before it:
+  only the second payment exceeds the mean of the earlier payments:
     events:
       payments:
         - { user_id: u1, amount: 10, ts: 2026-03-05T10:00:00Z }
@@ -15,7 +15,7 @@ cases:
         - { user_id: u1, lat: 52.52, lon: 13.40, ts: 2026-03-05T10:20:00Z }
     reads:
       - { as_of: 2026-03-05T11:00:00Z, keys: { user_id: u1 }, expect: { travel: { km: 1754.2 } } }
-  a trip stays with the driver that its order had:
+  a trip keeps its original driver when the order is reassigned:
     rows:
       orders:
         - { $key: o1, driver_id: d1 }
@@ -25,7 +25,7 @@ cases:
         - { order_id: o1, ts: 2026-03-05T10:00:00Z }
     reads:
       - { as_of: 2026-03-05T11:00:00Z, keys: { driver_id: d1 }, expect: { driver_trips: { trips: 1 } } }
-  a click finds an impression that is five seconds after it:
+  a click matches an impression that is timestamped five seconds later:
     events:
       impressions:
         - { impression_id: i1, campaign_id: spring, ts: 2026-03-05T10:00:00Z }

@@ -1,4 +1,4 @@
-// This program reads a feature from the node of the quick start.
+// This program reads a feature from the node that you started in the quick start.
 package main
 
 import (

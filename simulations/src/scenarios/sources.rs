@@ -1,4 +1,4 @@
-//! Scenarios for the traces of protocol M (sources that end and move).
+//! Scenarios for the traces of protocol M (removing, moving and replacing sources).
 
 use featuregrid_protocol::mutations::Mutation;
 

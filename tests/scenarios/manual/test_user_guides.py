@@ -236,7 +236,10 @@ def test_sinks(servers, kafka, redis):
     replacements |= {"127.0.0.1:6379": redis.address, "BROKERS": kafka.address, "timeout: 200ms": "timeout: 30s"}
     with GuideReader(servers, "use/sinks.md", replacements) as guide:
         topics = {name: Topic(kafka, name=name) for name in ("payments", "predictions", "spenders", "minutes")}
-        sinks = yaml.safe_load(guide.yaml("Steps"))["sinks"] | yaml.safe_load(guide.yaml("Customize a webhook request"))["sinks"]
+        sinks = (
+            yaml.safe_load(guide.yaml("Steps"))["sinks"]
+            | yaml.safe_load(guide.yaml("Customize a webhook request"))["sinks"]
+        )
         guide.write(
             "definitions.yaml",
             (ROOT / "docs/examples/fraud.yaml").read_text() + yaml.safe_dump({"sinks": sinks}, sort_keys=False),

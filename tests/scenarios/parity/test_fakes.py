@@ -113,7 +113,7 @@ DIFFERENCES = {
         {"bonus:visits": NOT_FOUND},
         "An unknown entity is NOT_FOUND",
     ),
-    "repeated feature": (["java"], 2, "A feature that a read names twice is returned once"),
+    "repeated feature": (["java"], 2, "If you request the same feature twice in one read, it is returned only once"),
     "values after a push": (GUIDES, {"sales:count": NOT_FOUND}, "A push does not change the values"),
     "push that omits a view": (GUIDES, WHOLE_SERVICE, "A push returns all requested views"),
     "push without the field of a key": (["go", "java"], WHOLE_SERVICE, "A push is not checked against its source"),

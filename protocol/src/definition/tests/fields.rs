@@ -92,7 +92,8 @@ fn array_for_which_debezium_has_no_placeholder_gets_a_warning() {
         ("taste: { path: taste, type: vector(3) }", false),
     ] {
         let text = format!(
-            "entities: {{ item: {{ join_keys: [id] }} }}
+            "project: shop
+entities: {{ item: {{ join_keys: [id] }} }}
 tables:
   items: {{ entity: item, kafka: {{ topic: t }}, format: json, fields: {{ id: {{ from: key, type: int }}, {fields} }} }}"
         );

@@ -40,7 +40,7 @@ class CpuSample(NamedTuple):
                 pass
         ticks = [int(it) for it in Path("/proc/stat").read_text().split()[1:9]]
         user, nice, system, *_, stolen = ticks
-        return cls(sum(ticks), user + nice + system - own_ticks(), stolen)
+        return cls(sum(ticks), user + nice + system - sum(own_ticks().values()), stolen)
 
     def shares_since(self) -> dict[str, float]:
         total, others, stolen = (now - then for now, then in zip(self.take(), self, strict=True))
@@ -48,12 +48,14 @@ class CpuSample(NamedTuple):
         return {name: round(100 * ticks / max(total, 1), 1) for name, ticks in shares.items()}
 
 
-def own_ticks() -> int:
-    """Of this process and its children, which may still be ending, and of all that these have waited for."""
-    ticks = 0
+def own_ticks() -> dict[int, int]:
+    """The CPU time of this process and all of its descendants, by process id. Each includes its finished children."""
+    parents, ticks = {}, {}
     for file in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
             fields = file.read_text().rsplit(")", 1)[1].split()
-            if str(os.getpid()) in (file.parent.name, fields[1]):
-                ticks += sum(map(int, fields[11:15]))
-    return ticks
+            parents[int(file.parent.name)], ticks[int(file.parent.name)] = int(fields[1]), sum(map(int, fields[11:15]))
+    tree = [os.getpid()]
+    for pid in tree:
+        tree += [child for child, parent in parents.items() if parent == pid]
+    return {pid: ticks[pid] for pid in tree}

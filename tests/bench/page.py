@@ -28,6 +28,9 @@ RUNS = 3
 # Of all cores. The kernel's own threads need a few percent.
 BUSY_PERCENT = 10
 IDLE_CHECK_SECONDS = 3
+# PySpark's daemon ignores SIGCHLD. The kernel therefore discards the CPU time of its workers when they exit, and that
+# time looks like other work.
+PARTS_WITH_LOST_CPU_TIME = ("spark",)
 
 
 def main() -> int:
@@ -108,7 +111,8 @@ def check(results: dict) -> int:
     problems = []
     if missing := [name for name in PARTS if name not in results]:
         problems.append(f"parts have no results: run tests/bench/page {' '.join(missing)}")
-    if disturbed := [name for name, it in results.items() if it["others_percent"] > BUSY_PERCENT]:
+    busy = [name for name, it in results.items() if it["others_percent"] > BUSY_PERCENT]
+    if disturbed := [name for name in busy if name not in PARTS_WITH_LOST_CPU_TIME]:
         problems.append(f"parts ran beside other work: run tests/bench/page --again {' '.join(disturbed)}")
     if len({(it["commit"], it["machine"]) for it in results.values()}) > 1:
         problems.append(f"the results are of several commits or machines: delete {RESULTS}, and measure again")

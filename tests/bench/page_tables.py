@@ -1,4 +1,4 @@
-"""The tables of docs/reference/benchmarks.md. Each stands between `<!-- table: NAME -->` and `<!-- end -->`."""
+"""The tables of docs/reference/benchmarks.md. Each is enclosed by `<!-- table: NAME -->` and `<!-- end -->`."""
 
 import re
 
@@ -35,8 +35,8 @@ PARTS = {
             latency("50 x 60", "50x60 alone"),
             latency("1000 x 10", "1000x10 alone"),
             latency("1000 x 10 with Redis MGET", "Redis MGET of 1000x10"),
-            latency("1 x 30, during {events per second during reads} events a second", "1x30 ingesting"),
-            latency("1000 x 10, during the same", "1000x10 ingesting"),
+            latency("1 x 30, while ingesting {events per second during reads} events per second", "1x30 ingesting"),
+            latency("1000 x 10, under the same load", "1000x10 ingesting"),
         ]
     },
     "feast": {
@@ -45,64 +45,70 @@ PARTS = {
             row("50 x 60", "{ms, *} ms", "client", "plugin", "feast_redis", "redis") + " | {differing}",
         ]
     },
+    "single": {
+        "single": [
+            "read | the client | Feast with the plugin | Feast with Redis | Redis alone | differing values",
+            row("1 x 60", "{ms, *} ms", "client", "plugin", "feast_redis", "redis") + " | {differing}",
+        ]
+    },
     "ingest": {
         "events": [
             "figure | featuregrid | polling alone",
             "CPU per event | {CPU µs per event} µs | {CPU µs per event for polling alone} µs",
-            "events a second | {events per second} | {events per second for polling alone}",
+            "events per second | {events per second} | {events per second for polling alone}",
         ]
     },
     "flink": {
         "flink": [
             "CPU time | featuregrid | Flink | differing values",
-            beside("a million events, tumbling windows of five minutes", "5m", "flink"),
-            beside("50,000 events, windows of an hour that slide by a minute", "1h", "flink"),
+            beside("a million events, five-minute tumbling windows", "5m", "flink"),
+            beside("50,000 events, one-hour windows that slide by one minute", "1h", "flink"),
         ]
     },
     "freshness": {
         "freshness": [
-            "from producing an event | p50 | p99",
-            latency("to a reply that counts it", "node"),
-            latency("to its arrival at a plain consumer", "consumer"),
+            "time after an event is produced | p50 | p99",
+            latency("until a read includes the event", "node"),
+            latency("until a plain consumer receives the event", "consumer"),
         ]
     },
     "grid": {
         "takeover": [
             "figure | result",
-            "after `kill -9` of a node, until another reports it as down | {s until a kill is detected} s",
-            "until the others own all of its ranges | {s until the takeover} s",
-            "ranges that the join moves, relative to the minimum | {ranges that a join moves, relative to the minimum}",
+            "time until another node reports the killed node as down | {s until a kill is detected} s",
+            "time until other nodes own all of the killed node's ranges | {s until the takeover} s",
+            "ranges moved by the join, relative to the minimum | {ranges that a join moves, relative to the minimum}",
         ],
         "cluster-cpu": [
             "CPU of all nodes together | 1 node | 2 nodes | 3 nodes",
-            row("per event, at 5,000 events a second", "{CPU ms per event, *} ms", 1, 2, 3),
+            row("per event, at 5,000 events per second", "{CPU ms per event, *} ms", 1, 2, 3),
             row("per read of 30 features", "{CPU ms per read, *} ms", 1, 2, 3),
         ],
         "cluster-reads": [
-            "read from three nodes | p50 | p99",
-            latency("1 x 30, at a node with a replica", "1x30 at a holder"),
-            latency("1 x 30, at a node without one", "1x30 one hop"),
+            "read in a three-node cluster | p50 | p99",
+            latency("1 x 30, from a node that has a replica", "1x30 at a holder"),
+            latency("1 x 30, from a node that has no replica", "1x30 one hop"),
             latency("1 x 30, through the Rust client", "1x30 smart client"),
-            latency("1000 x 10, not packed, at a node with their replicas", "1000x10 at a holder"),
-            latency("1000 x 10, not packed, at a node without them", "1000x10 one hop"),
+            latency("1000 x 10, not packed, from a node that has the replicas", "1000x10 at a holder"),
+            latency("1000 x 10, not packed, from a node that has no replicas", "1000x10 one hop"),
         ],
         "production": [
             "figure | 3 nodes | 8 nodes",
             row("CPU of an idle node", "{cores of an idle node, *} cores", 3, 8),
             row("CPU per event", "{CPU ms per event at full speed, *} ms", 3, 8),
-            row("of that for the event history", "{CPU ms per event for the history, *} ms", 3, 8),
+            row("CPU per event for the event history alone", "{CPU ms per event for the history, *} ms", 3, 8),
         ],
     },
     "durable": {
         "snapshots": [
             "figure | result",
-            "from a start in an empty folder to the first read | {s until the first read} s",
-            "until the events of the missed minute are applied | {s until all events are applied} s",
-            "CPU of ingest, relative to a run without snapshots | {CPU of ingest, relative to none}",
-            "p99 of reads, relative to a run without snapshots | {p99 of reads, relative to none}",
-            "p99 of the time that a row or a read waits for a snapshot | {p99 ms of a wait for a snapshot} ms",
-            "requests and bytes to the object store, per minute | {requests per minute}, {MiB per minute} MiB",
-            "their list price for S3 Standard in us-east-1, without storage | ${dollars per month} a month",
+            "time from startup with an empty data folder to the first read | {s until the first read} s",
+            "time from startup until the node has caught up | {s until all events are applied} s",
+            "ingestion CPU time, relative to a run without snapshots | {CPU of ingest, relative to none}",
+            "p99 read latency, relative to a run without snapshots | {p99 of reads, relative to none}",
+            "p99 of the time that a snapshot delays an event or a read | {p99 ms of a wait for a snapshot} ms",
+            "object store requests and bytes per minute | {requests per minute}, {MiB per minute} MiB",
+            "list price of these requests (S3 Standard, us-east-1) | ${dollars per month} a month",
         ]
     },
     "memory": {
@@ -110,8 +116,8 @@ PARTS = {
             "figure | result",
             "an entity with count and sum over six windows | {bytes, count and sum} bytes",
             "an entity with five statistics over six windows | {bytes, full statistics} bytes",
-            "one user with 30 features who gets all events | {bytes, one hot entity} bytes",
-            "growth with five million event ids, after the time for which they are kept | {% of growth with event ids} %",
+            "a single entity with 30 features that receives all events | {bytes, one hot entity} bytes",
+            "memory growth over five million event ids, once the oldest ids begin to expire | {% of growth with event ids} %",
         ]
     },
     "engines": {
@@ -153,7 +159,7 @@ PARTS = {
     },
     "changes": {
         "changes": [
-            "records | changes per CPU second | bytes of a record | bytes of state per row",
+            "records | changes per CPU second | bytes per record | bytes of state per row",
             *(
                 row(it, "{changes per CPU s, *} | {bytes of a record, *} | {bytes of state per row, *}", it)
                 for it in ("JSON", "Avro", "JSON with schema")
@@ -164,22 +170,66 @@ PARTS = {
         "scale": [
             "figure | 500,000 entities | 5 million entities",
             row("entities on disk", "{entities on disk, *}", "few", "many"),
-            row("CPU per event, with its share of the snapshots", "{CPU µs per event, *} µs", "few", "many"),
-            row("p99 of a read, without gRPC", "{p99 ms of a read, *} ms", "few", "many"),
+            row("CPU per event, including snapshots", "{CPU µs per event, *} µs", "few", "many"),
+            row("p99 read latency, excluding gRPC", "{p99 ms of a read, *} ms", "few", "many"),
             row(
-                "peak of resident memory, relative to the budget",
+                "peak resident memory, relative to the budget",
                 "{peak memory, relative to the budget, *}",
                 "few",
                 "many",
             ),
-            row("start in an empty folder", "{s of a start, *} s", "few", "many"),
+            row("startup time with an empty data folder", "{s of a start, *} s", "few", "many"),
         ]
     },
     "pathway": {
         "pathway": [
             "CPU time | featuregrid | Pathway | differing values",
-            beside("120,000 events, tumbling windows of five minutes", "5m", "pathway"),
-            beside("2,000 events, windows of an hour that slide by a minute", "1h", "pathway"),
+            beside("120,000 events, five-minute tumbling windows", "5m", "pathway"),
+            beside("2,000 events, one-hour windows that slide by one minute", "1h", "pathway"),
+        ]
+    },
+    "notebook": {
+        "notebook": [
+            "figure | pandas DataFrames in Python | Parquet files on the command line",
+            "elapsed time | {s with frames} s | {s with files} s",
+        ]
+    },
+    "spark": {
+        "spark": [
+            "CPU time | featuregrid, from a DataFrame | featuregrid, from a file | Spark SQL window functions",
+            *(
+                row(f"{events} events", f"{{CPU s, {events} events, *}} s", "a DataFrame", "a file", "window functions")
+                for events in ("1,000,000", "10,000,000")
+            ),
+        ]
+    },
+    "derived": {
+        "derived-latency": [
+            "latency | p50 | p99",
+            latency("from an event to a feature of the derived source", "from an event to its derived feature"),
+            latency("from an event to a feature of the parent source", "from an event to the parent's feature"),
+        ],
+        "derived-cost": [
+            "figure | result",
+            "CPU per event with the derived source | {CPU µs per event} µs",
+            "CPU per event without the derived source | {CPU µs per event without lookups} µs",
+            "CPU per event, relative to enrichment through a sink and a second topic | {CPU per event, relative to a sink}",
+            "CPU time to look up the values for a million past events | {CPU s of a fill} s",
+        ],
+    },
+    "resharding": {
+        "resharding": [
+            "figure | result",
+            "read latency (p50, p99 and p99.9) | {read_p50_ms} ms, {read_p99_ms} ms, {read_p999_ms} ms",
+            "longest time that a moving range had no owner | {without_owner_ms} ms",
+            "age of the oldest event that a reply lacked | {lag_ms} ms",
+        ]
+    },
+    "bill": {
+        "bill": [
+            "figure | idle | 2,000 events per second",
+            row("object store requests per minute", "{requests per minute, *}", "idle", "busy"),
+            row("cost per month", "${dollars per month, *}", "idle", "busy"),
         ]
     },
 }

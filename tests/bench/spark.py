@@ -7,14 +7,13 @@ import importlib
 import json
 import os
 import sys
-from contextlib import suppress
-from pathlib import Path
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from figures import group
+from machine import own_ticks
 from servers import Servers, json_lines, run
 from spark_cluster import start_spark
 
@@ -78,19 +77,6 @@ def with_window_functions(session, events, spine):
         )) WHERE as_of IS NOT NULL""")
 
 
-def cpu_ticks():
-    """Of this process and all below it, each with its children that have ended."""
-    parents, ticks = {}, {}
-    for file in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):
-            fields = file.read_text().rsplit(")", 1)[1].split()
-            parents[int(file.parent.name)], ticks[int(file.parent.name)] = int(fields[1]), sum(map(int, fields[11:15]))
-    tree = [os.getpid()]
-    for pid in tree:
-        tree += [child for child, parent in parents.items() if parent == pid]
-    return {pid: ticks[pid] for pid in tree}
-
-
 def shuffled_bytes(session):
     context = session.sparkContext._jsc.sc()
     context.listenerBus().waitUntilEmpty()
@@ -114,9 +100,9 @@ def measure(servers, session, count):
     }
     figures, sums = {}, []
     for way, build in ways.items():
-        shuffled, before = shuffled_bytes(session), cpu_ticks()
+        shuffled, before = shuffled_bytes(session), own_ticks()
         (table := build()).write.parquet(output := str(servers.path("table")))
-        ticks = sum(after - before.get(pid, 0) for pid, after in cpu_ticks().items())
+        ticks = sum(after - before.get(pid, 0) for pid, after in own_ticks().items())
         table.unpersist()
         figures[f"CPU s, {count:,} events, {way}"] = ticks / os.sysconf("SC_CLK_TCK")
         per_million = (shuffled_bytes(session) - shuffled) * 1e6 / count

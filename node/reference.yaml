@@ -18,7 +18,7 @@ node:
   # Range: paths of YAML files, one per line. Default: not set. Flag: --vars.
   vars: ~
 
-  # Apply the definitions only to the objects that belong to the owner declared in the files. Starting the node then leaves other
+  # Treat the definitions as covering only one owner's objects. The files specify the owner. Starting the node then leaves other
   # owners' objects unchanged.
   # Range: true or false. Default: false. Flag: --only.
   only: false
@@ -147,8 +147,8 @@ store:
   # Range: name of a region. Default: not set. Flag: --store-region.
   region: ~
 
-  # Put the bucket's name into the path of a request instead of the host name. With auto, path-style requests are used if an
-  # endpoint is set.
+  # Put the bucket name in the request path instead of in the host name. With auto, path-style requests are used if an endpoint is
+  # set.
   # Range: auto, true or false. Default: auto. Flag: --store-path-style.
   path_style: auto
 
@@ -170,8 +170,8 @@ store:
   # Range: 1s to 1h. Default: 60s. Flag: --snapshot-interval.
   snapshot_interval: 60s
 
-  # Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have been deleted. Nodes look
-  # for such parts and for other old objects every 10 minutes, or at this interval if it is shorter.
+  # Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have been deleted. Nodes check
+  # for these parts and other old objects every 10 minutes. If store.garbage_age is shorter, they use it as the interval instead.
   # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
   garbage_age: 1h
 
@@ -273,8 +273,8 @@ access:
   # Range: path of a YAML file. Default: not set. Flag: --access.
   file: ~
 
-  # Where the node records refused calls, and calls that require the define, operate or erase role. If the node cannot write the
-  # file, it refuses the calls that require these roles. You can rename the file at any time.
+  # Destination of the audit log, which lists refused calls and any call that requires the define, operate or erase role. If the
+  # node cannot write the file, it refuses the calls that require these roles. You can rename the file at any time.
   # Range: log, off, or the path of a file; needs access.file. Default: log. Flag: --access-audit.
   audit: log
 
@@ -303,7 +303,7 @@ console:
   # Range: auto, or a comma-separated list of roles (read, define, operate). Default: auto. Flag: --console-roles.
   roles: auto
 
-  # Host names under which browsers may open the console, in addition to localhost and IP addresses.
+  # Host names that browsers may use to reach the console, in addition to localhost and IP addresses.
   # Range: host names, separated by commas. Default: not set. Flag: --console-hosts.
   hosts: ~
 
@@ -312,8 +312,8 @@ health:
   # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
   sample: 100/s
 
-  # Whether feature health monitoring samples the values from before or after a pushed event. Choose the values that your models
-  # score.
+  # Which values to sample for feature health when an event is pushed: those from before the event, or those from after it. Choose
+  # the values that your models score.
   # Range: before or after. Default: before. Flag: --health-push.
   push: before
 

@@ -21,7 +21,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.audit",
         kind: SettingKind::Text,
         default: Some("log"),
-        meaning: "Where the node records refused calls, and calls that require the define, operate or erase role. If \
+        meaning: "Destination of the audit log, which lists refused calls and any call that requires the define, operate or erase role. If \
             the node cannot write the file, it refuses the calls that require these roles. You can rename the file \
             at any time.",
         range: "log, off, or the path of a file; needs access.file",

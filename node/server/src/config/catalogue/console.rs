@@ -36,7 +36,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "console.hosts",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Host names under which browsers may open the console, in addition to localhost and IP addresses.",
+        meaning: "Host names that browsers may use to reach the console, in addition to localhost and IP addresses.",
         range: "host names, separated by commas",
         flag: Some(SettingFlag {
             name: "--console-hosts",

@@ -23,7 +23,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.push",
         kind: SettingKind::OneOf(&["before", "after"]),
         default: Some("before"),
-        meaning: "Whether feature health monitoring samples the values from before or after a pushed event. Choose the \
+        meaning: "Which values to sample for feature health when an event is pushed: those from before the event, or those from after it. Choose the \
             values that your models score.",
         range: "before or after",
         flag: Some(SettingFlag {

@@ -48,7 +48,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.only",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Apply the definitions only to the objects that belong to the owner declared in the files. Starting \
+        meaning: "Treat the definitions as covering only one owner's objects. The files specify the owner. Starting \
             the node then leaves other owners' objects unchanged.",
         range: "true or false",
         flag: Some(SettingFlag {

@@ -54,7 +54,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.path_style",
         kind: SettingKind::OneOf(&["auto", "true", "false"]),
         default: Some("auto"),
-        meaning: "Put the bucket's name into the path of a request instead of the host name. With auto, path-style \
+        meaning: "Put the bucket name in the request path instead of in the host name. With auto, path-style \
             requests are used if an endpoint is set.",
         range: "auto, true or false",
         flag: Some(SettingFlag {
@@ -124,8 +124,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Duration(Span::seconds(5), Span::seconds(86_400)),
         default: Some("1h"),
         meaning: "Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have \
-            been deleted. Nodes look for such parts and for other old objects every 10 minutes, or at this interval if \
-            it is shorter.",
+            been deleted. Nodes check for these parts and other old objects every 10 minutes. If store.garbage_age is shorter, they use it as the interval instead.",
         range: "5s to 1d",
         flag: Some(SettingFlag {
             name: "--garbage-age",

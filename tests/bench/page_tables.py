@@ -77,7 +77,8 @@ PARTS = {
             "figure | result",
             "time until another node reports the killed node as down | {s until a kill is detected} s",
             "time until other nodes own all of the killed node's ranges | {s until the takeover} s",
-            "ranges moved by the join, relative to the minimum | {ranges that a join moves, relative to the minimum}",
+            "ranges moved when the fourth node joined, relative to the minimum needed"
+            " | {ranges that a join moves, relative to the minimum}",
         ],
         "cluster-cpu": [
             "CPU of all nodes together | 1 node | 2 nodes | 3 nodes",
@@ -106,7 +107,7 @@ PARTS = {
             "time from startup until the node has caught up | {s until all events are applied} s",
             "ingestion CPU time, relative to a run without snapshots | {CPU of ingest, relative to none}",
             "p99 read latency, relative to a run without snapshots | {p99 of reads, relative to none}",
-            "p99 of the time that a snapshot delays an event or a read | {p99 ms of a wait for a snapshot} ms",
+            "p99 delay that a snapshot adds to an event or a read | {p99 ms of a wait for a snapshot} ms",
             "object store requests and bytes per minute | {requests per minute}, {MiB per minute} MiB",
             "list price of these requests (S3 Standard, us-east-1) | ${dollars per month} a month",
         ]
@@ -222,7 +223,7 @@ PARTS = {
             "figure | result",
             "read latency (p50, p99 and p99.9) | {read_p50_ms} ms, {read_p99_ms} ms, {read_p999_ms} ms",
             "longest time that a moving range had no owner | {without_owner_ms} ms",
-            "age of the oldest event that a reply lacked | {lag_ms} ms",
+            "age of the oldest event not yet reflected in a reply | {lag_ms} ms",
         ]
     },
     "bill": {

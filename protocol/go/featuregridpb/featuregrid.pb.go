@@ -1202,8 +1202,8 @@ type RequestColumn struct {
 	// 0-based indexes of the entities whose value is null. Their items in `values` are ignored.
 	Nulls []uint32 `protobuf:"varint,8,rep,packed,name=nulls,proto3" json:"nulls,omitempty"`
 	// For a list or a vector: the number of items for each entity. To send the same list for all entities, give a single
-	// number. If `lengths` is set, `values` contains the items of all lists, one list after another. Otherwise, each text
-	// in `values` is a list written as JSON.
+	// number. If `lengths` is set, `values` contains the items of all lists, one list after another. Otherwise, each
+	// string in `values` is a JSON-encoded list.
 	Lengths []uint32 `protobuf:"varint,9,rep,packed,name=lengths,proto3" json:"lengths,omitempty"`
 	// With `lengths`: the 0-based indexes in `values` of the items that are null.
 	NullItems     []uint32 `protobuf:"varint,10,rep,packed,name=null_items,json=nullItems,proto3" json:"null_items,omitempty"`
@@ -1698,7 +1698,7 @@ type GetFeaturesResponse struct {
 	MissingRequestValues []string `protobuf:"bytes,8,rep,name=missing_request_values,json=missingRequestValues,proto3" json:"missing_request_values,omitempty"`
 	// Set if the request sets `with_spine`. For each entity, a JSON object that a training set can use to reproduce the
 	// entity's values. The object contains the join keys, the request values, `as_of`, `control_index` and `tokens`. The
-	// entry is `null` if the same name had two different values.
+	// entry is `null` if the object would need two different values under one name.
 	Spine         []string `protobuf:"bytes,9,rep,name=spine,proto3" json:"spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

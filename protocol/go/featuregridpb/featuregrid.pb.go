@@ -1698,7 +1698,7 @@ type GetFeaturesResponse struct {
 	MissingRequestValues []string `protobuf:"bytes,8,rep,name=missing_request_values,json=missingRequestValues,proto3" json:"missing_request_values,omitempty"`
 	// Set if the request sets `with_spine`. For each entity, a JSON object that a training set can use to reproduce the
 	// entity's values. The object contains the join keys, the request values, `as_of`, `control_index` and `tokens`. The
-	// entry is `null` if the object would need two different values under one name.
+	// entry is `null` if a join key or request value had different values in two views.
 	Spine         []string `protobuf:"bytes,9,rep,name=spine,proto3" json:"spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -36,6 +36,7 @@ mod source_changes;
 mod text_limit;
 mod variables;
 mod version;
+mod omitted_values;
 mod warnings;
 mod written;
 
@@ -52,7 +53,7 @@ pub use self::set::{ChangeRefusal, DefinitionSet};
 pub use self::shape::RESERVED;
 pub use self::side_effects::side_effects;
 pub use self::variables::{VariableValues, read_variables};
-pub use self::warnings::{deprecated_uses, may_accept_more, warnings};
+pub use self::warnings::{change_warnings, deprecated_uses, may_accept_more, warnings};
 pub use self::written::WrittenDefinitions;
 use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::DefinitionErrors;

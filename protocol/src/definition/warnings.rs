@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use super::omitted_values::{custom_placeholder, omitted_arrays, reads_debezium_fields, row_topics};
 use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType};
-use crate::number::NumericDomain;
 use crate::plan::sink::SinkDestination;
 use crate::plan::{
-    ConstantValue, ErrorPolicy, FeaturePlan, FieldKind, FieldPlan, FieldSlot, JoinKey, MissingPolicy, ObjectKind,
-    Operator, PathStep, Plan, RecordPart, ServiceResult, SourcePlan, TimeUnit, ViewPlan,
+    ConstantValue, ErrorPolicy, FeaturePlan, FieldPlan, FieldSlot, JoinKey, MissingPolicy, ObjectKind, Operator,
+    PathStep, Plan, RecordPart, ServiceResult, SourcePlan, TimeUnit, ViewPlan,
 };
 
 /// The fields in which Debezium, a change data capture tool, writes the time of a change or snapshot.
@@ -36,7 +36,23 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     add_json_paths(plan, &mut found);
     add_ignored_zones(plan, &mut found);
     add_skipped_events(plan, &mut found);
-    add_omitted_arrays(plan, &mut found);
+    found.extend(row_topics(plan).filter(|source| reads_debezium_fields(source)).flat_map(omitted_arrays));
+    found.into_iter().collect()
+}
+
+/// Returns the warnings that applying `new` introduces, and those about deprecated objects. `old` is `None` for the
+/// first definitions of a cluster.
+///
+/// Some risks depend on a topic's producer, which the definitions do not show. These are mentioned only here, and
+/// therefore only once.
+#[must_use]
+pub fn change_warnings(old: Option<&Plan>, new: &Plan) -> Vec<String> {
+    let all = |plan: &Plan| -> BTreeSet<String> {
+        let of_producers = row_topics(plan).flat_map(|source| omitted_arrays(source).chain(custom_placeholder(source)));
+        warnings(plan).into_iter().chain(of_producers).collect()
+    };
+    let mut found = &all(new) - &old.map(all).unwrap_or_default();
+    found.extend(deprecated_uses(new));
     found.into_iter().collect()
 }
 
@@ -105,34 +121,6 @@ fn add_skipped_events(plan: &Plan, found: &mut BTreeSet<String>) {
             found.insert(format!(
                 "sink `{}`: an event that is more than `slack` ({}) late is included in the features, but the sink skips it, because there are no values at its time",
                 sink.name, source.slack
-            ));
-        }
-    }
-}
-
-/// Warns about arrays for which Debezium has no placeholder. If PostgreSQL omits one from an update, Debezium sends a
-/// null, which looks exactly like a NULL in the database.
-fn add_omitted_arrays(plan: &Plan, found: &mut BTreeSet<String>) {
-    let is_debezium_field = |field: &FieldPlan| {
-        let is_in_envelope =
-            field.before_image().is_some_and(|image| image.last().and_then(PathStep::name) == Some("before"));
-        is_in_envelope || matches!(field.path.last().and_then(PathStep::name), Some("__op" | "__deleted"))
-    };
-    let lacks_placeholder = |field: &&FieldPlan| match field.kind {
-        Some(FieldKind::Vector(_)) => true,
-        Some(FieldKind::List(list)) => !matches!(list.item, ValueType::Int | ValueType::Text),
-        Some(FieldKind::Text | FieldKind::Number(NumericDomain::Int)) => false,
-        _ => field.path.iter().any(|step| matches!(step, PathStep::Index(_))),
-    };
-
-    for source in plan.sources.iter().filter(|source| source.has_row_topic() && !source.has_ended()) {
-        if !source.extracted_fields().any(is_debezium_field) {
-            continue;
-        }
-        for field in source.extracted_fields().filter(lacks_placeholder) {
-            found.insert(format!(
-                "source `{}`: if `{}` comes from a PostgreSQL array such as `real[]`, make sure that its table has REPLICA IDENTITY FULL; otherwise Debezium sends null whenever an update leaves a large array unchanged",
-                source.name, field.name
             ));
         }
     }

@@ -257,7 +257,7 @@ impl ApplyAttempt<'_> {
     /// Adds to the change's `warnings`, which only inform, and to its `losses`, which a person should confirm.
     fn add_warnings(self, planned: &mut PlannedChange, must_wait: bool) {
         let Self { request, served, .. } = self;
-        planned.warnings.extend(definition::deprecated_uses(&planned.target));
+        planned.warnings.extend(definition::change_warnings(Some(served), &planned.target));
         let known = copy_warnings(served);
         planned.warnings.extend(copy_warnings(&planned.target).into_iter().filter(|warning| !known.contains(warning)));
         if !request.only {

@@ -162,7 +162,7 @@ fn from_now(files: &DefinitionSet, old: &Plan, level: FormatLevel) -> Result<Pla
 fn differences(old: &Plan, new: &Plan) -> ApplyResponse {
     ApplyResponse {
         changes: definition::changes(old, new).iter().map(Into::into).collect(),
-        warnings: [definition::side_effects(old, new), definition::deprecated_uses(new)].concat(),
+        warnings: [definition::side_effects(old, new), definition::change_warnings(Some(old), new)].concat(),
         ..ApplyResponse::default()
     }
 }

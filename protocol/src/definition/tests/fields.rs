@@ -100,3 +100,35 @@ tables:
         assert_eq!(warnings(&plan(&text)).concat().contains("REPLICA IDENTITY FULL"), is_warned, "{fields}");
     }
 }
+
+fn items_table(fields: &str) -> Plan {
+    plan(&format!(
+        "project: shop
+entities: {{ item: {{ join_keys: [id] }} }}
+tables:
+  items: {{ entity: item, kafka: {{ topic: t }}, format: json, fields: {{ id: {{ from: key, type: text }}, {fields} }} }}"
+    ))
+}
+
+#[test]
+fn risks_that_depend_on_the_producer_are_mentioned_when_a_change_introduces_them() {
+    let number = items_table("price: { type: float }");
+    let text = items_table("price: { type: float }, title: { type: text }");
+    let array = items_table("price: { type: float }, title: { type: text }, taste: { type: vector(3) }");
+
+    assert!(warnings(&array).is_empty());
+    assert!(change_warnings(None, &number).is_empty());
+    assert_eq!(change_warnings(None, &array).len(), 2);
+    assert!(matches!(&change_warnings(Some(&number), &text)[..], [only] if only.contains("placeholder")));
+    assert!(matches!(&change_warnings(Some(&text), &array)[..], [only] if only.contains("`taste`")));
+    assert!(change_warnings(Some(&array), &array).is_empty());
+}
+
+#[test]
+fn change_reports_only_the_warnings_that_it_introduces() {
+    let (right, wrong) =
+        (items_table("price: { path: a, type: float }"), items_table("price: { path: $.a, type: float }"));
+
+    assert!(matches!(&change_warnings(Some(&right), &wrong)[..], [only] if only.contains("not JSONPath")));
+    assert!(change_warnings(Some(&wrong), &wrong).is_empty());
+}

@@ -27,7 +27,7 @@ use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::definition::ControlLogCompiler;
+use featuregrid_protocol::definition::{self, ControlLogCompiler};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::mutations;
@@ -103,6 +103,10 @@ pub(super) struct OwnershipEventLoop {
 
 /// The first control entry, in case the cluster is new.
 fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, OwnershipTaskError> {
+    for warning in definition::change_warnings(None, plan) {
+        tracing::warn!("{warning}");
+    }
+
     let start_offsets = (settings.earliest)(plan)?;
     let mut newest_deleted = (settings.newest_deleted)(plan, &start_offsets)?;
     let ranges = settings.ranges;

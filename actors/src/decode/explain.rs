@@ -113,11 +113,11 @@ impl RecordExplainer<'_> {
         }
 
         let (clock, what) = match source.lateness_clock {
-            LatenessClock::EventTime => (self.max_event_time, "the newest event before it"),
+            LatenessClock::EventTime => (self.max_event_time, "the highest event time so far"),
             LatenessClock::AppendTime => (record.log_timestamp, "the timestamp of the record"),
         };
         let allowed = source.allowed_lateness;
-        format!("event_timestamp: {time} is behind {what}, {clock}; allowed_lateness is {allowed}")
+        format!("event_timestamp: {time} is too far behind {what} ({clock}); allowed_lateness is {allowed}")
     }
 
     fn explain_future(&self, record: &RawRecord<'_>) -> String {

@@ -67,7 +67,7 @@ pub(super) struct ImportArguments {
     /// Replace only the interval from this time to --until, and keep the rest of the earlier imports.
     #[arg(long, value_name = "TIME", requires = "until")]
     from: Option<String>,
-    /// Declare that the source had no events before its imports, so all windows are complete.
+    /// Declare that the source has no events older than the imported ones, so all windows are complete.
     #[arg(long)]
     complete: bool,
     /// Column with the time at which each event arrived, for example applied_at [default: the event time].
@@ -478,7 +478,7 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
     let Some((oldest, newest)) = times else { return };
     say!("the files have events from {oldest} to {newest}");
     if let Some(from) = request.from_micros.map(Timestamp) {
-        say!("they are used from {from} on, and replace {} imported rows", checked.replaced_rows);
+        say!("events from {from} onward replace {} previously imported rows", checked.replaced_rows);
     }
 }
 

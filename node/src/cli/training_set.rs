@@ -373,7 +373,7 @@ fn print(
             "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \
              {unmatched} + routed {routed}"
         );
-        say!("events for the requested keys, summed over all views: {applied} applied, {duplicate} duplicates");
+        say!("events of the requested keys: {applied} rows, {duplicate} duplicates");
         summary::show(summary);
         for (label, rows) in unknown_labels.iter().filter(|(_, rows)| *rows > 0) {
             say!("label {label}: {rows} rows are null, because their window is not complete");

@@ -227,8 +227,12 @@ impl SummaryBuilder {
                 } else {
                     other_times(view, spine_start, spine_end, entry.event_times)
                 };
-                let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
-                warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", entry.name));
+                let state = if view.missing == MissingPolicy::Empty {
+                    "has no events for any"
+                } else {
+                    "is NOT_FOUND for every"
+                };
+                warnings.push(format!("`{}` {state} row of the spine: {cause}", entry.name));
             }
 
             // Warn about rows from before the topic's events were applied, unless the warning above covers them.

@@ -149,11 +149,11 @@ def test_rounding_is_reported_but_not_the_error_of_doubles(servers):
     assert node.metric("featuregrid_fields_rounded_total") == 2
 
 
-@pytest.mark.parametrize(("view", "state"), [({}, "is NOT_FOUND"), ({"missing": "empty"}, "has no events")])
+@pytest.mark.parametrize(("view", "state"), [({}, "is NOT_FOUND for every"), ({"missing": "empty"}, "has no events for any")])
 def test_empty_training_set_names_its_cause(servers, view, state):
     def warning(events=CLEAN, spine=SPINE, **options):
         said = train(servers, definitions(**view), events, spine, **options)[1].stderr
-        assert f"`user_spend` {state} in all 2 rows" in said
+        assert f"`user_spend` {state} row of the spine" in said
         return said
 
     loaded = "user_id,amount,ts,offset,applied_at\nu1,10,2026-01-01T12:00:00Z,0,2026-06-01T00:00:00Z\n"
@@ -173,8 +173,8 @@ def test_summary_has_shares_times_and_the_views_that_were_left_out(servers, pack
     content = definitions(shop=SALES)
     spine = SPINE.replace("user_id,", "shop,user_id,").replace("u1,", "s1,u1,")
     assert train(servers, content, CLEAN, spine)[1].stdout.splitlines()[3:] == [
-        "spine times range from 2026-01-01T12:02:00Z to 2026-01-03T12:00:00Z",
-        "user_spend: 1 rows (50.0%) are NOT_FOUND; event times range from 2026-01-01T12:00:00Z to 2026-01-01T12:01:00Z",
+        "the spine has times from 2026-01-01T12:02:00Z to 2026-01-03T12:00:00Z",
+        "user_spend: 1 rows (50.0%) are NOT_FOUND; its events are from 2026-01-01T12:00:00Z to 2026-01-01T12:01:00Z",
         "shop_sales: left out, because the spine has no column shop_id",
     ]
     (report,) = json_lines(train(servers, content, CLEAN, spine, "--report", "json")[1].stdout)
@@ -185,7 +185,7 @@ def test_summary_has_shares_times_and_the_views_that_were_left_out(servers, pack
     events = servers.write("events.csv", CLEAN)
     with pytest.warns(package.DataWarning, match="`shop_sales` is left out.*rename `shop`"):
         package.evaluate(content, events, [{"user_id": "u1", "shop": "s1", "as_of": NOON}])
-    with pytest.warns(package.DataWarning, match="is NOT_FOUND in all 1 rows"):
+    with pytest.warns(package.DataWarning, match="is NOT_FOUND for every row"):
         package.evaluate(content, events, [{"user_id": "u1", "as_of": NOON.replace("2026", "2025")}])
 
 

@@ -110,7 +110,7 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
                 )
             }
             _ if same.steps == field.path => return None,
-            _ => format!("the record has it as path: {}", PathStep::join(&same.steps)),
+            _ => format!("to read the similar field, use path: {}", PathStep::join(&same.steps)),
         });
     }
 

@@ -156,7 +156,7 @@ fn advice(value: &DecodedField<'_>, wanted: ValueType, rules: &FieldRules) -> Op
         (_, DecodedField::Text(text)) if text.starts_with('\0') => "big-endian numbers need encoding: binary",
         (ValueType::Decimal(_) | ValueType::Int, DecodedField::Text(text)) if resembles_base64(text) => {
             // With another scale, the same bytes would silently be another number.
-            return Some(format!("{DEBEZIUM}, and the scale of their column"));
+            return Some(format!("{DEBEZIUM}, and a type with the same scale as the database column"));
         }
         _ => return None,
     };
@@ -197,7 +197,7 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
         let settings = epoch::plausible_settings(number.split('.').next()?.parse().ok()?);
         format!("name its unit, for example {}", settings.as_deref().unwrap_or("type: timestamp(s)"))
     } else if civil::parse(&text, "UTC").is_some() {
-        "it has no offset: name its zone, for example zone: UTC".to_owned()
+        "it has no UTC offset, so specify a time zone, for example zone: UTC".to_owned()
     } else {
         "a time that is not RFC 3339 needs a pattern, for example pattern: \"%d/%m/%Y %H:%M:%S\"".to_owned()
     })

@@ -69,7 +69,7 @@ impl<'a> MemberWarnings<'a> {
 fn topic_warning(OtherName { form, written, declared }: &OtherName) -> String {
     if *form == NameForm::Dotted {
         format!(
-            "the key `{written}` is read as a nested path; a topic needs path: [\"{written}\"], or both paths and `coalesce` if other rows nest it"
+            "the key `{written}` is read as a nested path; to read it from a topic, use path: [\"{written}\"]. If the key is nested in some records, declare both paths and combine them with `coalesce`"
         )
     } else {
         format!("`{written}` is read as `{declared}`; in a topic, names must match exactly")

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 pub(super) fn show(summary: &TrainingSummary) {
     let Some((first, last)) = summary.spine_times else { return };
-    say!("spine times range from {first} to {last}");
+    say!("the spine has times from {first} to {last}");
 
     for ViewSummary { name, missing, not_found, null_keys, event_times, before_first_applied, .. } in &summary.views {
-        let state = if *missing == MissingPolicy::Empty { "without events" } else { "are NOT_FOUND" };
+        let state = if *missing == MissingPolicy::Empty { "have no events" } else { "are NOT_FOUND" };
         let mut parts =
             vec![format!("{not_found} rows ({:.1}%) {state}", 100.0 * *not_found as f64 / summary.rows as f64)];
         if *null_keys > 0 {
@@ -23,7 +23,7 @@ pub(super) fn show(summary: &TrainingSummary) {
             parts.push(format!("{before_first_applied} precede the first applied_at"));
         }
         if let Some((oldest, newest)) = event_times {
-            parts.push(format!("event times range from {oldest} to {newest}"));
+            parts.push(format!("its events are from {oldest} to {newest}"));
         }
         say!("{name}: {}", parts.join("; "));
     }

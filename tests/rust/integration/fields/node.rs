@@ -38,7 +38,7 @@ feature_views:
       spend: { sum: total, window: lifetime }
       tenant: { last: tenant, window: lifetime }
 ";
-const REASON: &str = r#"total: "BOI=" is not a valid decimal(2); Debezium's decimals need encoding: base64, and the scale of their column"#;
+const REASON: &str = r#"total: "BOI=" is not a valid decimal(2); Debezium's decimals need encoding: base64, and a type with the same scale as the database column"#;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct OrdersNode {
@@ -92,7 +92,7 @@ fn pushed_key_and_headers_survive_a_crash_and_bad_values_are_reported() {
 
     let problems = node.run(&["status"]).report()["input_problems"].take();
     assert!(problems[0].as_str().unwrap().ends_with(&format!("offset 1 (partly used): {REASON}")), "{problems}");
-    assert_eq!(problems[1], "orders: coupon: no event has `coupon`; the record has it as path: Coupon");
+    assert_eq!(problems[1], "orders: coupon: no event has `coupon`; to read the similar field, use path: Coupon");
     let series = r#"featuregrid_fields_bad_total{source="orders",field="total"}"#;
     assert_eq!(telemetry::sum(&telemetry::scrape(&node.metrics), series), 1);
 

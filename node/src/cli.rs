@@ -125,9 +125,9 @@ enum CliCommand {
     Test(test::TestArguments),
     /// Print the JSON schema of definitions files, for editors.
     Schema,
-    /// Print the operator and window reference, or test every combination on a node.
+    /// Print the reference page for operators and windows, or test every combination of the two on a node.
     Ops(ops::OpsArguments),
-    /// Translate the stream feature views of a Feast repository into definitions; needs the Python package.
+    /// Translate the stream feature views of a Feast repository into definitions. Requires the Python package.
     Feast(feast::FeastArguments),
     /// Run a node.
     ///
@@ -151,7 +151,7 @@ enum CliCommand {
     /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times
     /// are spread over the last two days. With either flag, records are appended at that rate with the current time.
     Produce(produce::ProduceArguments),
-    /// Append one event and show the features before and after it, or append event files.
+    /// Append one event to a source and show the features before and after it, or append events from files.
     ///
     /// A row of a table, or of a source with `row_key`, is appended without showing features. `tables sync` waits until
     /// it is served.
@@ -181,7 +181,7 @@ enum CliCommand {
     ///
     /// `-o` names the file that is written. For a result in JSON on stdout use `--report json`.
     TrainingSet(training_set::TrainingSetArguments),
-    /// Show a node's ingest progress, state and record accounting.
+    /// Show a node's ingest progress, its state, and counters that account for every record.
     ///
     /// Exit code 0 only if the accounting balances, no partition is halted and no source is stopped.
     Status(status::StatusArguments),
@@ -211,18 +211,18 @@ enum CliCommand {
     Import(import::ImportArguments),
     /// Print the definitions of a running cluster.
     Definitions(apply::DefinitionsArguments),
-    /// Raise the format level of a cluster, after all nodes run this release.
+    /// Enable this release's data formats by raising the cluster's format level. Upgrade all nodes first.
     ///
     /// Until then, nodes write only what the previous release reads, and each node can be rolled back. Afterwards the
     /// previous release cannot start. The command fails while any node is too old. Ingest pauses as for `apply`; reads
     /// continue.
     Upgrade(upgrade::UpgradeArguments),
-    /// Show the state of the sinks; show, verify or resend their records.
+    /// Show the state of the sinks. Subcommands show, verify or resend a sink's records.
     ///
     /// Without a subcommand: state, lag, counts and last error of each sink, across all nodes. A node's counts reset
     /// when it restarts. Exit code 1 if a sink is stopped.
     Sinks(sinks::SinksArguments),
-    /// List the sources; stop, resume or purge one.
+    /// List the sources. Subcommands stop, resume or purge a source.
     ///
     /// Without a subcommand: state, topic, Kafka offsets and gaps of each event source, and the removed sources and
     /// tables whose history is still stored.
@@ -232,7 +232,7 @@ enum CliCommand {
     /// Without a subcommand: source, state and lag of each table, and why its loader is waiting or refuses to load.
     /// Sources with `row_key` and derived sources have loaders too, and are listed.
     Tables(tables::TablesArguments),
-    /// Remove a person's data: the entities of the given keys, and their stored records.
+    /// Remove a person's data: the entities that the given keys identify, and all stored records for those keys.
     ///
     /// Exit code 0 when no read returns the keys. Their records are then removed from the store and the nodes in the
     /// background. Later events start new entities. The keys are also removed from Redis sinks, but topics and source

@@ -30,7 +30,8 @@ pub(super) enum AccessCommand {
     Check {
         /// The access file.
         file: PathBuf,
-        /// Warn if a name under `only` is missing from these definitions; may be repeated.
+        /// Definitions to check the access file against; may be repeated. The command warns if a grant's `only` list
+        /// contains a name that is not defined.
         #[arg(long, value_name = "PATH")]
         definitions: Vec<PathBuf>,
         #[command(flatten)]

@@ -21,14 +21,15 @@ use super::output::{OutputFormat, table};
 /// `featuregrid actor`
 #[derive(Debug, Subcommand)]
 pub(super) enum ActorCommand {
-    /// Show the node, range, memory, tiles and last records of one entity.
+    /// Show which node and range hold an entity, along with the entity's memory usage, tiles and latest offsets.
     Show(ActorShowArguments),
 }
 
 /// `featuregrid actor show`
 #[derive(Debug, clap::Args)]
 pub(super) struct ActorShowArguments {
-    /// The entity as KEY=VALUE, and optionally one of its feature views [default: all].
+    /// The entity's join keys, as KEY=VALUE pairs. To show only one feature view, also give the view's name [default:
+    /// all views].
     #[arg(required = true, value_name = "VIEW? KEY=VALUE")]
     what: Vec<String>,
     /// Address of the node.

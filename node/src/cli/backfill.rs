@@ -47,17 +47,19 @@ pub(super) struct ChangeArguments {
     /// Views to recompute from past events, comma-separated.
     #[arg(long, value_name = "VIEW", value_delimiter = ',')]
     pub(super) rebuild: Vec<String>,
-    /// Derived sources whose lookups should be recomputed for all past events, comma-separated.
+    /// Recompute the lookups of these derived sources (comma-separated) for all past events.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     refill: Vec<String>,
-    /// Continue even if complete features become partial, or event history files are lost.
+    /// Continue even if event history files are missing, or if a fully covered feature would be left with only partial
+    /// coverage.
     #[arg(long)]
     allow_gap: bool,
-    /// Event sources to remove, comma-separated. The definitions must omit them and their views.
+    /// Event sources to remove, comma-separated. You must also delete these sources and their views from the
+    /// definitions.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) remove_source: Vec<String>,
-    /// Event sources to reread from their topics, comma-separated. You can change any key in the definition of these
-    /// sources.
+    /// Event sources to reread from their topics, comma-separated. This flag lets you change any setting of these
+    /// sources, such as `event_timestamp`.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     pub(super) replace: Vec<String>,
 }
@@ -102,7 +104,7 @@ impl ChangeArguments {
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct WaitArguments {
-    /// How long to wait until the change is served [default: as long as its backfill runs].
+    /// How long to wait for the change to take effect [default: until the backfill finishes].
     #[arg(long, value_parser = super::duration)]
     pub(super) wait: Option<Duration>,
     /// Exit as soon as the backfill has begun [env: FEATUREGRID_DETACH=true].

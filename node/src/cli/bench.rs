@@ -46,7 +46,7 @@ pub(super) enum BenchCommand {
     /// snapshots and a restart. Needs about 400 bytes for each entity in the temporary folder. The exit code is 1 if a
     /// value is wrong, or if the process exceeds its memory limit.
     Scale(scale::ScaleBenchArguments),
-    /// Measure the CPU time that a sink needs for a JSON record of thirty features.
+    /// Measure the CPU time that a sink needs to produce a JSON record with thirty features.
     ///
     /// Excludes the destination's client. The baseline (`limit`) is the time to process the event itself.
     Sinks {
@@ -61,7 +61,7 @@ pub(super) enum BenchCommand {
     ///
     /// The baseline (`limit`) is the time of the memory accesses alone.
     Fold {
-        /// Number of entities; one case for each number.
+        /// Entity counts, comma-separated. The benchmark runs once for each count.
         #[arg(long, value_delimiter = ',', default_value = "10000,1000000", value_parser = clap::value_parser!(u64).range(1..))]
         keys: Vec<u64>,
         /// Number of events.
@@ -79,7 +79,7 @@ pub(super) enum BenchCommand {
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: ReportFormat,
     },
-    /// Measure the CPU time per event from a Kafka topic to features.
+    /// Measure the CPU time needed to read an event from a Kafka topic and update the features.
     ///
     /// The baseline (`limit`) is a loop that only reads the topic.
     Ingest(IngestBenchArguments),
@@ -97,7 +97,7 @@ pub(super) enum BenchCommand {
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: ReportFormat,
     },
-    /// Measure the CPU time and size of an event in the event history.
+    /// Measure the CPU time and storage space needed to write an event to the event history.
     ///
     /// The baseline (`limit`) is decoding the event for serving.
     History {

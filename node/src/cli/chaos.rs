@@ -59,20 +59,20 @@ pub(super) struct ChaosArguments {
     definitions: Option<PathBuf>,
     #[command(flatten)]
     variables: VariableArguments,
-    /// JSON lines or event history files, for each source and table.
+    /// Input for each source and table, as SOURCE=FILE. Use JSON lines files or event history files.
     #[arg(long, value_name = "SOURCE=FILE", num_args = 1..)]
     events: Vec<String>,
-    /// Repeat the faults in this plan.json. The run uses the plan's cluster size and, by default, its definitions and
-    /// events.
+    /// Repeat the faults from an earlier run's plan.json. The new run uses the same cluster size and, by default, the
+    /// same definitions and events.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "copies", "ranges", "partitions", "faults", "rounds", "seed"])]
     plan: Option<PathBuf>,
     /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=16))]
     nodes: u8,
-    /// Number of replicas of each range [default: as in --config, or 2].
+    /// Number of replicas of each range [default: the value in the --config file, otherwise 2].
     #[arg(long)]
     copies: Option<u32>,
-    /// Number of ranges, a power of two [default: as in --config, or 64].
+    /// Number of ranges, a power of two [default: the value in the --config file, otherwise 64].
     #[arg(long, value_parser = parse_ranges)]
     ranges: Option<u32>,
     /// Number of partitions of each source.
@@ -90,10 +90,10 @@ pub(super) struct ChaosArguments {
     /// Reads per second.
     #[arg(long, value_name = "R/s", value_parser = rate, default_value = "100/s")]
     reads: u64,
-    /// Deadline of a read.
+    /// Deadline for each read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
     deadline: Duration,
-    /// How long to wait for the effect of a fault, and for the recovery after it.
+    /// How long to wait for a fault to take effect, and for the cluster to recover afterwards.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2m")]
     recover: Duration,
     /// Fail if more than this many reads fail in the whole run.
@@ -105,16 +105,16 @@ pub(super) struct ChaosArguments {
     /// Configuration file for the nodes [env: FEATUREGRID_CONFIG]. Server addresses in the file are ignored.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Kafka bootstrap servers, in which the run creates topics [default: built-in brokers].
+    /// Bootstrap servers of the Kafka cluster in which the run creates its topics [default: built-in brokers].
     #[arg(long)]
     brokers: Option<String>,
-    /// Object store in which the run creates a prefix [default: a temporary folder].
+    /// Object store to use. The run stores its data under a new prefix [default: a temporary folder].
     #[arg(long, value_name = "URL")]
     store: Option<String>,
-    /// Delay each read from the object store by this time, and each write by twice as much. Try 30ms for S3.
+    /// Add this much latency to each object store read, and twice as much to each write. To simulate S3, try 30ms.
     #[arg(long, value_name = "TIME", value_parser = millis)]
     store_latency: Option<Duration>,
-    /// Schema registry, for Avro or Protobuf records with schema ids.
+    /// Schema registry URL, for decoding Avro or Protobuf records that carry schema ids.
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
     /// Empty folder for report.html, result.json, plan.json and the logs [default: a new temporary folder].

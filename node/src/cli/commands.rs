@@ -34,11 +34,12 @@ This page lists the `featuregrid` commands, with their flags and defaults. `feat
 summary, and `--help` adds more detail. The [glossary](../concepts/glossary.md) defines terms such as *spine*, *range*
 and *backfill*.
 
-Results go to stdout, and logs and errors to stderr. The exit code is 0 if the command succeeded and its checks passed.
+Commands write their results to stdout. Logs and errors go to stderr. The exit code is 0 if the command succeeded and
+its checks passed.
 
-If a command's table lists `-o`, you can use `-o json` to print the result as JSON. There are three exceptions. For
-`init` and `training-set`, `-o` specifies the file to write, and `--report json` prints the summary as JSON. For `ops`,
-`-o` applies only to `--verify`.
+If a command's table lists `-o`, you can use `-o json` to print the result as JSON. Three commands are exceptions. For
+`init` and `training-set`, `-o` specifies the file to write, so use `--report json` to print the summary as JSON. For
+`ops`, `-o` applies only to `--verify`.
 
 Every command accepts the following flags:
 

@@ -13,7 +13,7 @@ use super::serve;
 /// `featuregrid config`
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Print the reference configuration, or the effective settings.
+    /// Print a configuration file that documents every setting, or print the settings that are in effect.
     ///
     /// The reference is a configuration file with every setting, its meaning, range and default. With --effective,
     /// takes the flags of `featuregrid serve`; exit code 0 only if they are valid.
@@ -28,7 +28,7 @@ pub(super) struct ConfigShowArguments {
     /// Print the effective value of each setting and its origin: default, file, environment or flag.
     #[arg(long)]
     effective: bool,
-    /// Output format, with --effective.
+    /// Output format for --effective.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
     #[command(flatten)]

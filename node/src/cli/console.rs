@@ -18,10 +18,10 @@ pub(super) struct ConsoleArguments {
     /// Address for the console to listen on. Anyone who connects acts with your credentials.
     #[arg(long, default_value = "127.0.0.1:7480")]
     listen: String,
-    /// Roles that the console may use [default: all roles on a loopback address, otherwise only read].
+    /// Roles that the console may use [default: all three if --listen is a loopback address, otherwise only `read`].
     #[arg(long, value_delimiter = ',', value_parser = ["read", "define", "operate"])]
     roles: Option<Vec<String>>,
-    /// Host names under which the console may be opened, in addition to localhost.
+    /// Host names, other than localhost, that browsers may use to reach the console.
     #[arg(long, value_delimiter = ',')]
     hosts: Vec<String>,
     /// Do not open a browser.

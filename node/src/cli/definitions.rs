@@ -33,7 +33,8 @@ pub(super) struct ValidateArguments {
     definitions: Vec<PathBuf>,
     #[command(flatten)]
     owner: OwnerArguments,
-    /// Check a deployment against the cluster at this address [env: FEATUREGRID_PREFLIGHT].
+    /// Before a deployment, check that the cluster at this address would accept the definitions [env:
+    /// FEATUREGRID_PREFLIGHT].
     ///
     /// Also checks the settings in FEATUREGRID_CONFIG and the environment, and fails if the cluster would refuse the
     /// file. An unreachable cluster is not an error.

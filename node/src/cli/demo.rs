@@ -46,7 +46,7 @@ pub(super) struct DemoArguments {
     /// Random seed for the records.
     #[arg(long, default_value_t = 7)]
     seed: u64,
-    /// Compare the features of all entities with the reference implementation, then exit.
+    /// Check every entity's features against a separate reference implementation, then exit.
     #[arg(long)]
     verify: bool,
     /// Kill the node at least this many times during --verify.
@@ -56,7 +56,7 @@ pub(super) struct DemoArguments {
     /// Needs Kafka and a build with `--features plants`.
     #[arg(long, value_name = "N", requires_all = ["verify", "brokers", "data"], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: Option<u32>,
-    /// Run a cluster of this many processes, and send it events and reads for the time given by --for.
+    /// Run a cluster of this many nodes, and send it events and read requests. Use --for to set the duration.
     ///
     /// Needs Kafka.
     #[arg(long, value_name = "N", requires = "brokers", conflicts_with_all = ["kills", "events"], value_parser = clap::value_parser!(u16).range(2..=9))]
@@ -67,7 +67,8 @@ pub(super) struct DemoArguments {
     /// Kafka bootstrap servers; without them, the log is a local file.
     #[arg(long)]
     brokers: Option<String>,
-    /// Topic, created if it is missing [default: payments, raw_readings or user_events].
+    /// Kafka topic, which is created if it does not exist [default: payments, raw_readings or user_events, depending on
+    /// the workload].
     #[arg(long, requires = "brokers")]
     topic: Option<String>,
     /// Data folder; without it, a temporary folder is used.
@@ -78,10 +79,10 @@ pub(super) struct DemoArguments {
     /// Exit after this time, for example 20s.
     #[arg(long = "for", value_parser = duration)]
     lasts: Option<Duration>,
-    /// Deadline of a read [default: 5s, 10s with --verify, 1s with --kills, 250ms with --nodes].
+    /// Deadline for each read [default: 5s (10s with --verify, 1s with --kills, 250ms with --nodes)].
     #[arg(long, value_name = "TIME", value_parser = millis)]
     deadline: Option<Duration>,
-    /// Triple the amounts of payments after this time, so that a feature drifts.
+    /// Triple the payment amounts after this much time, to demonstrate feature drift.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
     shift_after: Duration,
     /// Do not open the console in a browser.

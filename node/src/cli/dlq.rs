@@ -39,7 +39,7 @@ pub(super) enum DlqCommand {
     Replay {
         #[command(flatten)]
         arguments: DlqArguments,
-        /// Only count the records.
+        /// Count the records without replaying them.
         #[arg(long)]
         dry_run: bool,
     },
@@ -47,7 +47,7 @@ pub(super) enum DlqCommand {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct DlqArguments {
-    /// Only records of this source.
+    /// Select only records from this source.
     #[arg(long)]
     source: Option<String>,
     /// Select the records that this sink could not deliver, instead of the sources' dead letters.
@@ -55,14 +55,14 @@ pub(super) struct DlqArguments {
     /// Their reasons are skipped, model, refused, too_large and redefined. A replay sends them to the sink again.
     #[arg(long, conflicts_with = "source")]
     sink: Option<String>,
-    /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, undated, rejected,
-    /// too_large or before_import.
+    /// Select only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, undated,
+    /// rejected, too_large or before_import.
     #[arg(long)]
     reason: Option<String>,
-    /// Only records of this partition.
+    /// Select only records from this partition.
     #[arg(long)]
     partition: Option<u32>,
-    /// Only the record at this offset.
+    /// Select only the record at this offset.
     #[arg(long)]
     offset: Option<u64>,
     /// Address of the node.

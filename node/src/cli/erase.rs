@@ -57,7 +57,8 @@ struct EraseOptions {
     dry_run: bool,
     #[command(flatten)]
     confirm: ConfirmArguments,
-    /// How long to wait until no read returns the keys, including the wait for a running backfill.
+    /// How long to wait for the erased data to disappear from reads. The limit includes any time spent waiting for a
+    /// running backfill to finish.
     #[arg(long, value_parser = duration, default_value = "2m")]
     timeout: Duration,
 }

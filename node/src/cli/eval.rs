@@ -27,11 +27,11 @@ use super::variables::VariableArguments;
 /// `featuregrid eval`
 #[derive(Debug, clap::Args)]
 pub(super) struct EvalArguments {
-    /// Definitions: files (YAML) or folders.
+    /// Definitions: YAML files, or folders of them.
     #[arg(required = true)]
     definitions: Vec<PathBuf>,
-    /// Events: a file (JSON, CSV or Parquet) or a folder, local or in a bucket (s3://, gs://, az://); with several
-    /// sources, use SOURCE=FILE. May be repeated.
+    /// Event file (JSON, CSV or Parquet) or folder, either local or in a bucket (s3://, gs://, az://); may be repeated.
+    /// If there are several sources, write SOURCE=FILE.
     #[arg(long, required = true)]
     events: Vec<String>,
     #[command(flatten)]

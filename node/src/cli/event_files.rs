@@ -13,18 +13,20 @@ use featuregrid_training::TrainingOptions;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EventFileArguments {
-    /// Event processing order [default: `time` for CSV, Parquet and JSON arrays without `offset`; otherwise `arrival`].
+    /// Whether events are processed in event-time order or in the order in which they appear in the files [default:
+    /// `time` if the input is CSV, Parquet or a JSON array and has no `offset` column; otherwise `arrival`].
     #[arg(long, value_enum)]
     order: Option<OrderArgument>,
     /// Spine column that contains the timestamps [default: as_of].
     #[arg(long, value_name = "COLUMN")]
     as_of_column: Option<String>,
-    /// Name every result VIEW__RESULT, so that adding a view later cannot change a column name.
+    /// Prefix every feature column with its view's name, as in VIEW__RESULT, so that column names stay the same if you
+    /// add a view later.
     #[arg(long)]
     pub(super) full_names: bool,
     #[command(flatten)]
     format: FileFormatArguments,
-    /// Memory to use, for example 8GiB [default: half of the memory].
+    /// Memory to use, for example 8GiB [default: half of the total memory].
     ///
     /// The events that do not fit alongside the spine and its values spill to a temporary file in TMPDIR.
     #[arg(long, value_parser = featuregrid_base::memory::parse_size)]
@@ -46,7 +48,7 @@ pub(super) struct NotationArguments {
     /// Decimal mark of the numbers in CSV files [default: detected per column].
     #[arg(long, value_enum)]
     decimal_mark: Option<DecimalMark>,
-    /// Order of dates such as 3/5/2026 in CSV files [default: detected per column].
+    /// Order of day and month in CSV dates such as 3/5/2026 [default: detected per column].
     #[arg(long, value_enum)]
     date_order: Option<DateOrder>,
 }
@@ -55,7 +57,7 @@ pub(super) struct NotationArguments {
 pub(super) struct FileFormatArguments {
     #[command(flatten)]
     notation: NotationArguments,
-    /// Schema registry, for files of Avro or Protobuf records with schema ids.
+    /// Schema registry URL, for decoding files whose Avro or Protobuf records carry schema ids.
     ///
     /// The settings `schema_registry.*` are also read from FEATUREGRID_CONFIG and the environment.
     #[arg(long, value_name = "URL")]

@@ -30,24 +30,25 @@ pub(super) struct ExplainArguments {
     /// The feature.
     #[arg(value_name = "VIEW:FEATURE")]
     feature: String,
-    /// The entity, as KEY=VALUE for each of the view's join keys, if any.
+    /// The entity's key values, such as user_id=u1. Give one KEY=VALUE pair for each join key that the view has.
     keys: Vec<String>,
-    /// Request value for on-demand features; may be repeated.
+    /// Request value (an input to on-demand features), as NAME=VALUE; may be repeated.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
     /// Evaluation time (RFC 3339) [default: now].
     #[arg(long, value_name = "TIME", value_parser = Timestamp::parse, conflicts_with = "reply")]
     as_of: Option<Timestamp>,
-    /// List the events or current rows in the window, and check the value against them.
+    /// List the events in the window (or the current rows, for a source with `row_key`), and check that they produce
+    /// the same value.
     #[arg(long)]
     events: bool,
-    /// List only the events of the tile that contains this time.
+    /// List only the events in the tile (time slice) that contains this time.
     #[arg(long, value_name = "TIME", value_parser = Timestamp::parse)]
     tile: Option<Timestamp>,
     /// Maximum number of records to read, or `all` [default: 5000000].
     #[arg(long, value_name = "RECORDS", value_parser = scan_limit)]
     scan: Option<u64>,
-    /// Explain an earlier value, given as a file that contains the output of `get -o json`.
+    /// Explain a value that was served earlier. The file must contain the output of `get -o json`.
     #[arg(long, value_name = "FILE")]
     reply: Option<PathBuf>,
     /// Address of any node of the cluster.

@@ -12,7 +12,8 @@ const PROGRAM: &str = "featuregrid-feast";
 /// `featuregrid feast`
 #[derive(Debug, clap::Args)]
 pub(super) struct FeastArguments {
-    /// Arguments of `featuregrid-feast`, for example `import REPO`; `import --help` lists its flags.
+    /// Arguments to pass to `featuregrid-feast`, for example `import REPO`. Use `import --help` to list the import
+    /// flags.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
 }

@@ -39,28 +39,29 @@ pub(super) struct GetArguments {
     /// Feature view, joined view, or VIEW:FEATURE. Omit this argument if you use --service or --features.
     #[arg(required_unless_present_any = ["service", "features"])]
     view: Option<String>,
-    /// The entity, as KEY=VALUE for each of the view's join keys, if any.
+    /// The entity's key values, such as user_id=u1. Give one KEY=VALUE pair for each join key that the view has.
     keys: Vec<String>,
     #[command(flatten)]
     selection: SelectionArguments,
-    /// Request value for on-demand features; may be repeated. Write a list or a vector as JSON.
+    /// Request value (an input to on-demand features), as NAME=VALUE; may be repeated. Write a list or a vector as
+    /// JSON.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
-    /// An id that identifies this read in the service's decision log.
+    /// Id under which this read is recorded in the feature service's decision log.
     #[arg(long, value_name = "ID", requires = "service")]
     decision_id: Option<String>,
     /// Evaluation time (RFC 3339) [default: now].
     #[arg(long)]
     as_of: Option<String>,
-    /// Refuse to read state that is older than this, for example 1s.
+    /// Fail the read if the node's state is out of date by more than this duration, for example 1s.
     ///
     /// With this flag, a node that is still rebuilding its state also answers, if the state is recent enough.
     #[arg(long, value_name = "AGE", value_parser = duration)]
     max_staleness: Option<Duration>,
-    /// Deadline of the read [default: 5s].
+    /// Deadline for the read [default: 5s].
     #[arg(long, value_name = "TIME", value_parser = millis)]
     deadline: Option<Duration>,
-    /// W3C `traceparent` header of the trace to which the read belongs: 00-TRACE-PARENT-01.
+    /// W3C `traceparent` header that links the read to a trace, in the form 00-TRACE-PARENT-01.
     #[arg(long, value_name = "HEADER")]
     traceparent: Option<String>,
     /// Read through the Rust client library, without TLS, so that scenarios can compare it with the other clients.

@@ -28,7 +28,7 @@ use super::output::{OutputFormat, print_warnings, table};
 pub(super) struct HealthArguments {
     #[command(subcommand)]
     command: Option<HealthCommand>,
-    /// Only this view.
+    /// Show only this view.
     view: Option<String>,
     /// Exit with code 1 if a feature has drifted.
     #[arg(long)]
@@ -43,15 +43,16 @@ pub(super) struct HealthArguments {
 
 #[derive(Debug, Subcommand)]
 enum HealthCommand {
-    /// Use a training set as the reference that served values are compared with.
+    /// Use a training set as the reference for detecting drift in served values.
     ///
     /// Without a reference, values are compared with the same hours one day earlier. A new reference replaces the old
     /// one.
     Reference {
-        /// The output of `training-set`, with at least 1,000 rows: Parquet, CSV or JSON lines.
+        /// A file written by `training-set`, in Parquet, CSV or JSON lines format. The file must have at least 1,000
+        /// rows.
         #[arg(required_unless_present = "clear")]
         file: Option<PathBuf>,
-        /// Only the features of this view; may be repeated.
+        /// Use only the features of this view; may be repeated.
         #[arg(long = "view", value_name = "VIEW")]
         views: Vec<String>,
         /// Decimal mark of a CSV file, if its numbers are ambiguous.

@@ -57,17 +57,21 @@ pub(super) struct ImportArguments {
     /// Event files (JSON, CSV or Parquet) or folders, local or in a bucket (s3://, gs://, az://), in any order.
     #[arg(required = true)]
     files: Vec<String>,
-    /// Cutover time, for example 2026-12-26T00:00:00Z. Earlier events come from the files, and all others from the
-    /// topic. If the topic has never contained a record, the default is just after the newest event in the files.
+    /// Cutover time, for example 2026-12-26T00:00:00Z. Events before this time come from the files, and all others come
+    /// from the topic. If the topic has always been empty, the cutover defaults to just after the newest event in the
+    /// files.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Add the interval from the previous import's --until to this import's --until, and keep the earlier imports.
+    /// Extend the earlier imports instead of replacing them. The new import covers the time between the previous
+    /// import's --until and the new --until.
     #[arg(long, conflicts_with = "from")]
     append: bool,
-    /// Replace only the interval from this time to --until, and keep the rest of the earlier imports.
+    /// Replace only the events between this time and --until. Previously imported events outside that interval are
+    /// kept.
     #[arg(long, value_name = "TIME", requires = "until")]
     from: Option<String>,
-    /// Declare that the source has no events older than the imported ones, so all windows are complete.
+    /// Declare that the files go back to the source's very first event, so windows that start earlier are not missing
+    /// any events.
     #[arg(long)]
     complete: bool,
     /// Column with the time at which each event arrived, for example applied_at [default: the event time].
@@ -79,15 +83,15 @@ pub(super) struct ImportArguments {
     /// Check the files, and print the times that are safe to use for --until.
     #[arg(long)]
     dry_run: bool,
-    /// Skip and count rows that have no usable time or cannot be decoded, instead of failing.
+    /// If a row cannot be decoded or has no usable timestamp, skip it instead of failing. Skipped rows are counted.
     #[arg(long)]
     skip_invalid: bool,
-    /// Continue even if events between the files and the topic are missing.
+    /// Continue even if some events are missing between the end of the files and the point where the topic takes over.
     #[arg(long)]
     allow_gap: bool,
     #[command(flatten)]
     format: FileFormatArguments,
-    /// Memory for sorting, for example 8GiB [default: half of the memory].
+    /// Memory to use for sorting, for example 8GiB [default: half of the total memory].
     ///
     /// The rest is sorted in temporary files, which need about the size of the events as text.
     #[arg(long, value_parser = featuregrid_base::memory::parse_size)]

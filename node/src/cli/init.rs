@@ -26,32 +26,32 @@ const RECENT_AGE_MAX: Span = Span::seconds(12 * 3600);
 /// `featuregrid init`
 #[derive(Debug, clap::Args)]
 pub(super) struct InitArguments {
-    /// Event file (JSON, CSV or Parquet) or folder, local or in a bucket (s3://, gs://, az://); with --brokers, a
-    /// topic.
+    /// Event file (JSON, CSV or Parquet) or folder to sample, either local or in a bucket (s3://, gs://, az://). With
+    /// --brokers, give a topic name instead.
     #[arg(value_name = "FILE|TOPIC")]
     input: String,
-    /// File to write, which must not exist; `-` is stdout.
+    /// File to write, which must not already exist. Use `-` to write to stdout.
     ///
     /// A starter test case is written to NAME.test.yaml, next to NAME.yaml, unless that file exists.
     #[arg(short, long, default_value = "definitions.yaml")]
     output: PathBuf,
-    /// Join key columns, comma-separated [default: the column that has repeating values and a name like user_id, if
-    /// there is only one].
+    /// Columns that identify an entity (its join keys), comma-separated [default: detected if exactly one column has
+    /// both repeated values and a name like user_id].
     ///
     /// A nested value is named by its path, such as user.id, and the key of a Kafka record is record.key.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     key: Vec<String>,
-    /// Event time column [default: the only column with timestamps].
+    /// Column that contains the event time [default: detected if exactly one column contains timestamps].
     ///
     /// The timestamp of a Kafka record is record.timestamp.
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
-    /// Treat each record as a new version of the row that its record key identifies [default: on for Debezium, Maxwell
-    /// and DMS records].
+    /// Treat the input as change data capture (CDC): each record is a new version of a database row, identified by the
+    /// record key [default: on for Debezium, Maxwell and DMS records].
     #[arg(long)]
     changes: bool,
-    /// For change data capture, define a table even if the rows have a key and a timestamp that would allow
-    /// aggregation.
+    /// For CDC input, always define a table. Without this flag, rows that have an entity key and an event time are
+    /// aggregated instead.
     #[arg(long, conflicts_with_all = ["key", "time"])]
     table: bool,
     /// Name of the project and the source [default: the file or topic name].
@@ -68,7 +68,7 @@ pub(super) struct InitArguments {
     /// A librdkafka setting; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE", requires = "brokers")]
     kafka_settings: Vec<String>,
-    /// Avro or Protobuf schema of records that have no schema id.
+    /// File with the Avro or Protobuf schema to use for records that have no schema id.
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
     /// Message type to use, if the Protobuf schema has several.

@@ -50,13 +50,14 @@ pub(super) struct LoadArguments {
     /// Ctrl-C or SIGTERM ends it early, with its report and exit code 130; a second signal skips the report.
     #[arg(long = "for", value_name = "TIME", value_parser = duration, default_value = "60s")]
     lasts: Duration,
-    /// Deadline of a read.
+    /// Deadline for each read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
     deadline: Duration,
-    /// Send a hedged request to a second node after this time.
+    /// If a read has not been answered after this time, also send it to a second node (a hedged request).
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "50ms")]
     hedge_after: Duration,
-    /// Monotonic reads: each client sends the token of its last reply as `at_least`.
+    /// Make reads monotonic, so that a client never sees older state than before. Each client passes the token from its
+    /// previous reply as `at_least`.
     #[arg(long)]
     monotonic: bool,
     /// Compare replies with the reference implementation.

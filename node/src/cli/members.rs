@@ -44,7 +44,7 @@ pub(super) struct MembersArguments {
     command: Option<MembersCommand>,
     #[command(flatten)]
     query: QueryArguments,
-    /// Wait until this many nodes answer reads and every range has an owner.
+    /// Wait until this many nodes are serving reads, and until every range has an owner.
     #[arg(long, value_name = "NODES")]
     wait_for: Option<usize>,
     /// Timeout for --wait-for.
@@ -54,14 +54,15 @@ pub(super) struct MembersArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum MembersCommand {
-    /// Delete the records of permanently removed nodes, so that erasures no longer list them as absent.
+    /// Make the cluster forget nodes that are permanently gone, so that erasures no longer list those nodes as absent.
     Forget(ForgetArguments),
 }
 
 /// `featuregrid members forget`
 #[derive(Debug, clap::Args)]
 struct ForgetArguments {
-    /// Names of the nodes. Delete their data folders first, because these may contain erased records.
+    /// Names of the nodes. Delete their data folders first, because the folders may still contain records that were
+    /// erased from the cluster.
     #[arg(required = true)]
     nodes: Vec<String>,
     /// Address of any node of the cluster.
@@ -77,7 +78,7 @@ pub(super) struct RangesArguments {
     command: Option<RangesCommand>,
     #[command(flatten)]
     query: QueryArguments,
-    /// Only ranges that have yet to move to another owner.
+    /// Show only the ranges that still have to move to another owner.
     #[arg(long)]
     misplaced: bool,
     /// Also show hot keys and their share of the events.

@@ -15,13 +15,13 @@ pub(super) struct OpsArguments {
     /// Print the reference in Markdown; this is the default.
     #[arg(long, conflicts_with = "verify")]
     markdown: bool,
-    /// Test each operator over each window: start a node, and compare every value with the reference implementation.
+    /// Start a node, and check every combination of operator and window type against the reference implementation.
     #[arg(long)]
     verify: bool,
     /// Number of events for --verify.
     #[arg(long, default_value_t = 20_000, requires = "verify")]
     events: u64,
-    /// Random seed for the --verify events.
+    /// Random seed for the events that --verify generates.
     #[arg(long, default_value_t = 7, requires = "verify")]
     seed: u64,
     /// Output format of --verify.

@@ -42,17 +42,17 @@ pub(super) struct ProduceArguments {
     /// A librdkafka setting; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
     kafka_settings: Vec<String>,
-    /// Topic [default: payments, raw_readings or user_events].
+    /// Topic to write to [default: payments, raw_readings or user_events, depending on the workload].
     #[arg(long)]
     topic: Option<String>,
-    /// Create the topic with this many partitions if it is missing.
+    /// If the topic does not exist, create it with this many partitions.
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     create: Option<u32>,
     /// Number of records [default: 10000; unlimited with --rate or --duration].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=UNLIMITED_RECORDS))]
     count: Option<u64>,
-    /// Records per second, for example 500/s [default: unlimited; with --duration, --count divided by the duration, or
-    /// 100/s if there is no --count].
+    /// Records per second, for example 500/s. If you set both --count and --duration, the records are spread evenly
+    /// over the duration by default [default: unlimited, or 100/s if you set --duration without --count].
     #[arg(long, value_name = "R/s", value_parser = rate)]
     rate: Option<u64>,
     /// Stop after this time, for example 5m.
@@ -69,7 +69,7 @@ pub(super) struct ProduceArguments {
     /// The settings `schema_registry.*` are also read from FEATUREGRID_CONFIG and the environment.
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
-    /// Print the Avro schema of the records, and append nothing.
+    /// Print the Avro schema of the records instead of producing them.
     #[arg(long)]
     print_schema: bool,
     /// Random seed for the records; timestamps still differ between runs.

@@ -33,13 +33,13 @@ const STARTUP_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct PushArguments {
     /// Name of a source or table in the definitions.
     source: String,
-    /// The event in the format of the source; `-` reads it from standard input.
+    /// The event, in the source's format. Use `-` to read the event from standard input.
     #[arg(required_unless_present_any = ["file", "delete", "events"])]
     event: Option<String>,
     /// Read the event's raw bytes from this file.
     #[arg(long, conflicts_with = "event")]
     file: Option<PathBuf>,
-    /// Delete a row of a table, or of a source with `row_key`, by sending a tombstone for --key.
+    /// Send a tombstone that deletes the row identified by --key. Applies to tables and to sources with `row_key`.
     #[arg(long, requires = "key", conflicts_with_all = ["event", "file"])]
     delete: bool,
     /// Feature views to show.
@@ -48,13 +48,14 @@ pub(super) struct PushArguments {
     /// Feature service to show.
     #[arg(long)]
     service: Option<String>,
-    /// An id that identifies this push in the service's decision log.
+    /// Id under which this push is recorded in the feature service's decision log.
     #[arg(long, value_name = "ID", requires = "service", conflicts_with = "events")]
     decision_id: Option<String>,
-    /// Also show the requested views that do not accept the event, as `push_returns: all` does.
+    /// Show all requested views, even those that do not accept the event. Equivalent to `push_returns: all`.
     #[arg(long, conflicts_with = "events")]
     all_features: bool,
-    /// Request value for on-demand features; may be repeated [default: the event's field of that name].
+    /// Request value (an input to on-demand features), as NAME=VALUE; may be repeated [default: the event field with
+    /// the same name].
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
     /// Key of the record [default: the row key, or the first join key].
@@ -65,8 +66,8 @@ pub(super) struct PushArguments {
     /// Header of the record; may be repeated.
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<Header>,
-    /// How long to wait for the features. For a derived source, allow time for its `every` interval and its lookups'
-    /// `wait` [default: 5s].
+    /// How long to wait for the features. For features of a derived source, allow enough time for the source's `every`
+    /// interval and for each lookup's `wait` [default: 5s].
     #[arg(long, value_name = "TIME", value_parser = super::millis, conflicts_with = "events")]
     deadline: Option<Duration>,
     #[command(flatten)]

@@ -5,10 +5,11 @@ use featuregrid_training::selection::FeatureSelection;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SelectionArguments {
-    /// Use this feature service's features, in the order that the service lists them.
+    /// Select the features of this feature service, in the order that the service lists them.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "features")]
     pub(super) service: Option<String>,
-    /// Use these features, comma-separated, in this order. A view name alone selects all of the view's features.
+    /// Features to select, as a comma-separated list of VIEW:FEATURE in output order. A view name on its own selects
+    /// all of that view's features.
     #[arg(long, value_name = "VIEW:FEATURE", value_delimiter = ',')]
     pub(super) features: Vec<String>,
 }

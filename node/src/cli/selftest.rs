@@ -46,8 +46,8 @@ pub(super) struct StoreSelftestArguments {
     /// Number of concurrent writers.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=256))]
     writers: u32,
-    /// Number of rounds for each type of conditional write (create and replace) [default: 1000; 30 for gs://, where a
-    /// round takes a second].
+    /// Number of rounds for each type of conditional write (create and replace) [default: 1000, or 30 for gs:// stores,
+    /// where each round takes a second].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rounds: Option<u32>,
     /// Output format.
@@ -85,7 +85,7 @@ pub(super) struct TlsSelftestArguments {
     /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Deadline of a read.
+    /// Deadline for each read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "2s")]
     deadline: Duration,
     /// Output format.

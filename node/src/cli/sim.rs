@@ -15,7 +15,7 @@ use super::ReportFormat;
 /// `featuregrid sim`
 #[derive(Debug, Subcommand)]
 pub(super) enum SimulatorCommand {
-    /// Simulate a node with late events and crashes, and write what it served.
+    /// Simulate a node that receives late events and occasionally crashes, and save the values that it served.
     ///
     /// A training set of these events must reproduce the served values.
     Served {

@@ -39,7 +39,7 @@ pub(super) struct SinksArguments {
 
 #[derive(Debug, Subcommand)]
 enum SinksCommand {
-    /// Print the sink's record for an entity as JSON, without sending it.
+    /// Print, as JSON, the record that a sink would send for an entity. Nothing is sent.
     ///
     /// Fields of the event and the prediction are null.
     Show {

@@ -15,7 +15,7 @@ pub(super) enum SnapshotCommand {
     ///
     /// Reads the object store; no node needs to run.
     Ls(ls::SnapshotListArguments),
-    /// Check everything that a restore, a backfill or a training set needs.
+    /// Check that all the stored data needed for restores, backfills and training sets is present and intact.
     ///
     /// Reads the control log, snapshots, schemas, table logs, event history and imports, even while nodes are running,
     /// and writes nothing. Prints a line that names each damaged or missing object; exit code 0 only if there is none.

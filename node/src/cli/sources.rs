@@ -34,32 +34,32 @@ pub(super) struct SourcesArguments {
 
 #[derive(Debug, Subcommand)]
 enum SourcesCommand {
-    /// Stop reading sources, to move them to another topic or Kafka cluster.
+    /// Stop reading sources, so that you can move them to another topic or Kafka cluster.
     ///
     /// Reads to the end of the topic if it can, and waits until snapshots, history and sinks contain everything that
     /// was read. Reads continue with growing staleness, and pushes are refused.
     Stop(SourceSelection),
-    /// Resume reading stopped or halted sources, from the topics specified in the definitions.
+    /// Resume sources that were stopped or have halted. Each source reads the topic that the definitions specify.
     ///
     /// The position is found from the content of the last records, so a mirror may have different offsets. State and
     /// history are preserved. The command refuses to lose events without --allow-gap.
     Resume {
         #[command(flatten)]
         selection: SourceSelection,
-        /// Where to resume if the topic does not contain the last record that was read: `earliest`, or offsets such as
-        /// `0=120,1=98` [default: the first event that is newer than all processed events, or `earliest` with
-        /// --complete].
+        /// Where to resume if the last consumed record cannot be found in the topic. Specify `earliest`, or an offset
+        /// for each partition, such as `0=120,1=98` [default: the first event that is newer than every event processed
+        /// so far; with --complete, `earliest`].
         #[arg(long, value_parser = start)]
         at: Option<ResumeStart>,
-        /// Continue even if events are lost. Features have partial coverage until their windows have moved past the
-        /// gap.
+        /// Resume even if some events have been lost. Features are flagged partial_coverage until their windows have
+        /// moved past the gap.
         #[arg(long, conflicts_with = "complete")]
         allow_gap: bool,
-        /// Declare that the topic contains exactly the events that have not been read yet.
+        /// Declare that the topic contains all the events that have not been read yet, and no others.
         #[arg(long)]
         complete: bool,
-        /// Declare that the mirror topic contains, or will receive, every record that follows the stop position in the
-        /// old topic.
+        /// When moving to a mirror of the old topic, declare that the mirror contains, or will receive, every record
+        /// that the source had not read when it stopped.
         #[arg(long)]
         trust_mirror: bool,
         /// Only show where the sources would resume.

@@ -16,38 +16,43 @@ use featuregrid_training::spine::{OwnEvent, parse_time};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SpineArguments {
-    /// Spine: a file or folder, local or in a bucket (s3://, gs://, az://), with the entities and times to compute
-    /// features for.
+    /// The spine: a table of the entities and times to compute features for. Specify a file or folder, either local or
+    /// in a bucket (s3://, gs://, az://).
     ///
     /// Columns are the join keys, `as_of`, request values, and any others, which are copied. A training set also reads
     /// `tokens`, `token` or `known_at`.
     #[arg(long, required_unless_present = "spine_from")]
     pub(super) spine: Option<PathBuf>,
-    /// Instead of using --spine, create one row for each event in this source, containing the event's declared fields.
+    /// Build the spine from this source instead of reading it from --spine. Each event becomes one row, which contains
+    /// the event's declared fields.
     #[arg(long, value_name = "SOURCE", conflicts_with_all = ["spine", "as_of_column"])]
     spine_from: Option<String>,
-    /// Whether a row's values include the event that the row was created from [default: exclude].
+    /// With --spine-from, whether a row's features include the event that the row was created from [default: exclude].
     #[arg(long, value_enum, conflicts_with = "spine")]
     own_event: Option<OwnEvent>,
-    /// Create rows only for events from this time on. Earlier events still contribute to the features.
+    /// With --spine-from, create rows only for events at or after this time. Earlier events still contribute to the
+    /// features.
     #[arg(long, value_name = "TIME", conflicts_with = "spine")]
     from: Option<String>,
-    /// Create rows only for events before this time.
+    /// With --spine-from, create rows only for events before this time.
     #[arg(long, value_name = "TIME", conflicts_with = "spine")]
     until: Option<String>,
-    /// Create rows only for events whose fields meet this condition, for example 'amount > 0'.
+    /// With --spine-from, create rows only for events that meet this condition, for example 'amount > 0'.
     #[arg(long = "where", value_name = "CONDITION", conflicts_with = "spine")]
     condition: Option<String>,
-    /// Add a label column: a feature computed over the rolling window that begins at the row's time; may be repeated.
+    /// Add a label column, as NAME=VIEW:FEATURE; may be repeated. The label is the feature's value over a rolling
+    /// window that starts, rather than ends, at the row's time.
     ///
     /// The label is null until its source is complete beyond the end of that window.
     #[arg(long = "label", value_name = "NAME=VIEW:FEATURE")]
     pub(super) labels: Vec<String>,
-    /// Time up to which the label events are complete, if this is later than the newest event [default: the end of the
-    /// event history, or the newest event in the files].
+    /// Confirm that the events used for labels are complete up to this time. Use this flag if there were no events
+    /// between the newest event and this time [default: the end of the event history, or the newest event in the
+    /// files].
     #[arg(long, value_name = "TIME", requires = "labels")]
     labels_until: Option<String>,
-    /// Confirm that no label events are missing in a period, such as a holiday; may be repeated.
+    /// Confirm that a quiet period, such as a holiday, is not missing any of the events used for labels; may be
+    /// repeated.
     ///
     /// A gap in that period then does not make labels null, and a dip in volume causes no warning. For example:
     /// fraud=2026-12-24T00:00:00Z..2026-12-28T00:00:00Z

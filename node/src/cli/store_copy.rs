@@ -27,7 +27,7 @@ pub(super) enum StoreCommand {
     Copy {
         /// The store of the cluster: s3://BUCKET/PREFIX (also gs:// and az://) or file:///FOLDER.
         from: String,
-        /// An empty prefix or folder, or an earlier copy that no node has used.
+        /// The destination: an empty prefix or folder, or an earlier copy that no node has used.
         to: String,
         /// Output format of the summary.
         ///

@@ -55,13 +55,14 @@ enum TablesCommand {
         /// Compare the whole source with the table.
         #[arg(long)]
         compare: bool,
-        /// Like --compare, but load the source even if it exceeds `max_missing` or `max_rejected`, or a file has no
-        /// final line ending.
+        /// Like --compare, but override safety checks: load the source even if `max_missing` or `max_rejected` is
+        /// exceeded, or if a file lacks a final line ending.
         ///
         /// A source with `row_key` needs this if the comparison would delete more than half of its rows.
         #[arg(long)]
         accept: bool,
-        /// Withdraw stale rows, which are rows whose file was removed or whose replacement was rejected.
+        /// Stop serving stale rows. A row is stale if its file was removed, or if a newer version of the row was
+        /// rejected.
         #[arg(long)]
         prune: bool,
         /// Confirm that all rows have been republished, for example by a new connector snapshot.

@@ -18,7 +18,7 @@ use super::variables::VariableArguments;
 /// `featuregrid test`
 #[derive(Debug, clap::Args)]
 pub(super) struct TestArguments {
-    /// Definitions: files (YAML) or folders.
+    /// Definitions: YAML files, or folders of them.
     ///
     /// For a folder, all its `*.test.yaml` files are run. For NAME.yaml, NAME.test.yaml is run. If you also name test
     /// files, only those are run.
@@ -26,7 +26,7 @@ pub(super) struct TestArguments {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     variables: VariableArguments,
-    /// Update the test cases: replace blank or differing expected values with the computed values.
+    /// Update the test cases with the computed values, filling in blank expectations and overwriting those that differ.
     #[arg(long)]
     update: bool,
     /// Also write the results to this file, as JUnit XML.

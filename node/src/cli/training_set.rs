@@ -43,10 +43,11 @@ use super::{ReportFormat, duration};
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
 pub(super) struct TrainingSetArguments {
-    /// Definitions: files (YAML) or folders.
+    /// Definitions: YAML files, or folders of them.
     #[arg(required = true)]
     definitions: Vec<PathBuf>,
-    /// Event files (JSON, CSV or Parquet) or folders, or a cluster's object store that contains its event history.
+    /// Event files (JSON, CSV or Parquet) or folders. To use a cluster's event history instead, specify the cluster's
+    /// object store.
     ///
     /// With several sources write SOURCE=FILE. Files are local or in a bucket (s3://, gs://, az://). An object store is
     /// s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources; TABLE=FILE then replaces that table's
@@ -71,25 +72,28 @@ pub(super) struct TrainingSetArguments {
     /// Omit the statuses and flags, so that the output contains only the spine columns and the feature values.
     #[arg(long)]
     no_status: bool,
-    /// How to store the lists from `last_n`, `top_k` and similar operators in Parquet (sequences and all other lists
-    /// are always native).
+    /// How to store the results of operators such as `last_n` and `top_k` in Parquet (all other lists, including
+    /// sequences, are always native Parquet lists).
     #[arg(long, value_enum, default_value = "json")]
     lists: ListForm,
     /// In CSV, put an apostrophe before any text value that a spreadsheet would run as a formula, such as =1+1.
     #[arg(long)]
     escape_formulas: bool,
-    /// Events to include [default: as-known, or as-happened if you use --spine-from and no event has an arrival time].
+    /// Whether a row's features include only the events that had arrived by the row's time, or all events that had
+    /// happened by then [default: `as-known`. With --spine-from, the default is `as-happened` if no event has an
+    /// arrival time].
     #[arg(long, value_enum)]
     known: Option<KnownArgument>,
     #[command(flatten)]
     files: EventFileArguments,
-    /// Compare every value, status and flag with the served results in this file (JSON lines, in spine order).
+    /// Compare every value, status and flag with the results that a cluster served. The file must contain those results
+    /// as JSON lines, in the same order as the spine.
     #[arg(long, conflicts_with = "labels")]
     compare: Option<PathBuf>,
     /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
     report: ReportFormat,
-    /// What to do with rows that are newer than the event history (event files are not checked).
+    /// What to do with spine rows that the event history does not cover yet (this check does not apply to event files).
     #[arg(long, value_enum, default_value = "auto")]
     incomplete: IncompletePolicy,
     /// Continue even if event history files are missing. Windows that overlap the missing files are flagged

@@ -18,9 +18,9 @@ use super::output::{OutputFormat, print_warnings, table};
 /// `featuregrid usage`
 #[derive(Debug, clap::Args)]
 pub(super) struct UsageArguments {
-    /// Only this view or service.
+    /// Show only this view or feature service.
     view: Option<String>,
-    /// Only features and services not read in the last seven days.
+    /// Show only the features and services that have not been read in the last seven days.
     #[arg(long)]
     unread: bool,
     /// Address of any node of the cluster.

@@ -6,7 +6,7 @@ use featuregrid_files::definition_file::DefinitionInput;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct VariableArguments {
-    /// Set a variable in the definitions; may be repeated, and overrides --vars.
+    /// Set a variable in the definitions, overriding any value from --vars; may be repeated.
     #[arg(long = "var", value_name = "NAME=VALUE")]
     assignments: Vec<String>,
     /// YAML file with variable values; may be repeated.
@@ -19,7 +19,8 @@ pub(super) struct VariableArguments {
 pub(super) struct OwnerArguments {
     #[command(flatten)]
     pub(super) variables: VariableArguments,
-    /// Limit the scope to the objects of the owner declared in the files; other owners' objects are unchanged.
+    /// Include only the objects that belong to the `owner` declared in the files. Objects that belong to other owners
+    /// are left unchanged.
     #[arg(long)]
     pub(super) only: bool,
 }

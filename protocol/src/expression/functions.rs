@@ -116,8 +116,8 @@ const LEVEL_FIVE: [FunctionSpec; 2] = [
         &[ParameterKind::Feature],
         ValueType::Int,
         CallLowering::Flags,
-        "sum of the feature's flags, where `rounded` is 1, `inexact_input` is 2 and `partial_coverage` is 4; available \
-         only in `derived`",
+        "the feature's flags as a bit mask, in which `rounded` is 1, `inexact_input` is 2 and `partial_coverage` is 4; \
+         available only in a view's `derived` section",
     )
     .null("never null")
     .since(FormatLevel::FIVE),
@@ -183,8 +183,8 @@ const BASIC: [FunctionSpec; 36] = {
                 &[NumberOrText, Digits],
                 ValueType::Int,
                 CallLowering::Convert,
-                "rounds to `digits` decimal places, with ties rounded to even; a quotient is computed exactly before \
-                 it is rounded",
+                "rounds to `digits` decimal places, with ties rounded to even; if the argument is a division, such as \
+                 `a / b`, the exact quotient is rounded",
             )
         },
         plain("float", &[NumberOrText], ValueType::Float, CallLowering::Convert, "nearest float").alias("double"),
@@ -261,8 +261,8 @@ const BASIC: [FunctionSpec; 36] = {
             &[Text, Pattern],
             ValueType::Bool,
             CallLowering::Matches,
-            "whether the regular expression matches any part of the text; runs in linear time; character classes and \
-             `(?i)` apply only to ASCII",
+            "whether the regular expression matches any part of the text; matching takes linear time; character \
+             classes and case-insensitive matching (`(?i)`) cover only ASCII",
         ),
         plain(
             "capture",
@@ -277,7 +277,7 @@ const BASIC: [FunctionSpec; 36] = {
             &[],
             ValueType::Timestamp,
             CallLowering::EventTime,
-            "event time; not available in derived features",
+            "time of the current event; not available in derived features",
         )
         .null("never null"),
         plain(
@@ -285,7 +285,7 @@ const BASIC: [FunctionSpec; 36] = {
             &[],
             ValueType::Timestamp,
             CallLowering::AsOf,
-            "evaluation time; available only in joined views",
+            "time at which the read is evaluated; available only in joined views",
         )
         .null("never null"),
         zoned("hour_of_day", ValueType::Int, Calendar(DatePart::Hour), "0 to 23"),
@@ -307,15 +307,16 @@ const BASIC: [FunctionSpec; 36] = {
             &[Number, Ascending],
             ValueType::Int,
             CallLowering::Bucketize,
-            "how many of the bounds in the list are less than or equal to the first argument; the bounds must be in \
-             ascending order",
+            "index of the bucket that contains the number, given a list of bucket boundaries in ascending order; for \
+             example, `bucketize(x, [10, 100])` is 0 if `x < 10`, 1 if `10 <= x < 100`, and 2 otherwise",
         ),
         plain(
             "hash",
             &[Any, Count],
             ValueType::Int,
             CallLowering::Hash,
-            "xxh3 hash of the text form, from 0 to `count` - 1; the same on every machine and in every release",
+            "xxh3 hash of the value's text form, reduced to a number from 0 to `count` - 1; the result is the same on \
+             every machine and in every release",
         ),
     ]
 };

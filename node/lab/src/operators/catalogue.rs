@@ -30,8 +30,8 @@ const DECAY: WindowType = WindowType {
 const LAST: WindowType = WindowType {
     name: "last events",
     syntax: "window: last 10",
-    contents: "the last 10 events before `t` that the feature includes; `last 10 within 30d` considers only events \
-        from the last 30d",
+    contents: "the last 10 events before `t`, counting only events that the feature aggregates; `last 10 within 30d` \
+        considers only events from the last 30d",
     has_length: false,
 };
 
@@ -43,21 +43,21 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "rolling",
         syntax: "window: 5m",
-        contents: "the last 5m; the start is rounded down to a multiple of the hop, the step by which the window \
-            advances",
+        contents: "the last 5m; the start is rounded down to a multiple of the *hop* (the step by which the window's \
+            start advances)",
         has_length: true,
     },
     WindowType {
         name: "rolling, without current event",
         syntax: "window: 5m, exclude_current: true",
-        contents: "the same window evaluated at `t - 1us`, which excludes the event that triggered the read",
+        contents: "the same window, but evaluated one microsecond earlier to exclude the event that triggered the read",
         has_length: true,
     },
     WindowType {
         name: EXACT,
         syntax: "window: 5m, hop: exact",
-        contents: "the last 5m to the microsecond, provided that the hop in which the window starts contains at most \
-            256 events",
+        contents: "exactly the last 5m, to the microsecond; the start is rounded down only if the tile that contains \
+            it has more than 256 events",
         has_length: true,
     },
     WindowType {
@@ -81,7 +81,7 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "hopping",
         syntax: "window: hopping 10m every 1m",
-        contents: "the 10m that ended with the last complete minute",
+        contents: "the last ten complete minutes",
         has_length: true,
     },
     WindowType {
@@ -141,20 +141,20 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "session",
         syntax: "window: session 1m within 10m",
-        contents: "the current session, whose events are at most 1m apart and whose last event is at most 1m before \
-            `t`; only the last 10m are considered",
+        contents: "the session that is still open at `t`, where a session closes after more than 1m without an event; \
+            only events from the last 10m are considered",
         has_length: false,
     },
     WindowType {
         name: "session, last",
         syntax: "window: session 1m within 10m last",
-        contents: "the most recent closed session, that is, one whose last event is more than 1m before `t`",
+        contents: "the most recent session that has already closed at `t`",
         has_length: false,
     },
     WindowType {
         name: "lifetime",
         syntax: "window: lifetime",
-        contents: "all events before `t`; in a view with a `ttl`, a rolling window whose length is the `ttl`",
+        contents: "all events before `t`; if the view sets a `ttl`, the window becomes a rolling window of that length",
         has_length: false,
     },
     LAST,

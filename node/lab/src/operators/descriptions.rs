@@ -4,16 +4,17 @@
 use featuregrid_protocol::plan::{AccumulatorSet, Operator, VarianceKind};
 
 const RATIO: &str = "exact quotient, rounded once";
-const QUANTILES: &str = "exact up to 256 distinct numbers; beyond that, the relative error is between 1/64 and 1/4";
+const QUANTILES: &str = "exact for up to 256 distinct numbers; beyond that, the maximum relative error ranges from \
+     1/64 to 1/4, depending on how widely the numbers are spread";
 const DISTINCT: &str =
-    "exact up to `exact_up_to` distinct values (default 128); beyond that, the standard error is 3.3 %";
+    "exact for up to `exact_up_to` distinct values (default 128); beyond that, the standard error is 3.3 %";
 const CATEGORIES: &str =
-    "exact up to `exact_up_to` distinct values (default 64); beyond that, null with status OVERFLOW";
+    "exact for up to `exact_up_to` distinct values (default 64); beyond that, the result is null with status OVERFLOW";
 const HISTOGRAM: &str =
-    "exact up to `exact_up_to` distinct values (default 64); other values are counted under `__other__`";
+    "exact for up to `exact_up_to` distinct values (default 64); any further values are counted under `__other__`";
 const DECAYED: &str = "weights are accurate to within 8 x 10^-7; the result is an exact quotient, rounded once";
-const ANOMALY: &str = "exact up to 256 distinct numbers; beyond that, each number is approximated by the midpoint \
-     of its `percentile` bucket";
+const ANOMALY: &str = "exact for up to 256 distinct numbers; beyond that, the numbers are grouped into buckets, as \
+     for `percentile`, and each number is approximated by its bucket's midpoint";
 
 /// One row of the table of operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,10 +70,10 @@ pub(super) fn describe(operator: Operator) -> OperatorDescription {
         Operator::Histogram => of("number of events per value", "empty histogram", HISTOGRAM),
         Operator::Entropy => of("entropy of the values, in nats", "null", CATEGORIES),
         Operator::Any => of("whether at least one value is true", "null", "exact"),
-        Operator::All => of("whether no value is false", "null", "exact"),
+        Operator::All => of("whether all values are true", "null", "exact"),
         Operator::TimeSinceFirst => of("seconds from the earliest event to the end of the window", "null", "exact"),
         Operator::TimeSinceLast => of("seconds from the latest event to the end of the window", "null", "exact"),
-        Operator::MeanGap => of("mean seconds between consecutive events", "null (needs two events)", RATIO),
+        Operator::MeanGap => of("mean time between events, in seconds", "null (needs two events)", RATIO),
         Operator::Rate => of("number of events divided by the window length in seconds", "0", RATIO),
         Operator::DecayedCount => of("number of events, weighted by age", "0", DECAYED),
         Operator::DecayedSum => of("sum, weighted by age", "0", DECAYED),
@@ -116,8 +117,8 @@ pub(super) const STATE: [(AccumulatorSet, &str, &str); 19] = [
     (
         AccumulatorSet::DISTINCT,
         "distinct values",
-        "the union; above `exact_up_to` values, each of the 1024 HyperLogLog registers keeps the larger of its two \
-         values",
+        "the union of the two sets; above `exact_up_to` values, the sets are HyperLogLog sketches, which are merged by \
+         taking the maximum of each of their 1024 registers",
     ),
     (
         AccumulatorSet::QUANTILES,
@@ -130,6 +131,7 @@ pub(super) const STATE: [(AccumulatorSet, &str, &str); 19] = [
     (
         AccumulatorSet::CATEGORIES,
         "counts per value",
-        "the counts are added for the `exact_up_to` values with the smallest hashes; all other values share one count",
+        "the counts for each value are added; if there are more than `exact_up_to` values, those with the smallest \
+         hashes keep their own counts, and the rest share one count",
     ),
 ];

@@ -27,26 +27,29 @@ detailed rules, see the pages on [aggregation functions](aggregates.md), [time d
 
 ## Operators
 
-The first column shows each operator with its parameters. `n` can be at most 1,024, and `k` can be at most
-`exact_up_to`. `baseline` is either a window or a half-life, such as `decay 1h`. Results do not depend on the order in
-which events arrive.
+The first column shows each operator with its parameters. `n` can be at most 1,024. `k` cannot exceed the feature's
+`exact_up_to` setting, which is the number of distinct values that the feature counts exactly. `baseline` is either a
+window, such as `24h`, or a half-life, such as `decay 1h`. Results do not depend on the order in which events arrive.
 
-An entity stores a partial aggregate, called a [*tile*](#tiles), for each time interval that contains events.
+An entity stores a partial aggregate, called a [*tile*](#tiles), for each time interval that contains events. A size
+such as `8 + up to 232` means 8 fixed bytes per tile, plus a variable part of up to 232 bytes. In the last column,
+*exact quotient, rounded once* means that the division is exact, and only its result is rounded to a float.
 
 | operator | input | result | without events | state per tile | bytes per tile | exactness |
 |---|---|---|---|---|---|---|
 ";
 
 const STATE_OF_TILES: &str = "
-Features with the same input share their tile state. For example, adding a `mean` of the same field as an existing `sum`
-uses no extra memory.
+Features with the same input share their tile state. For example, if a view already has the `sum` of a field, adding
+the `mean` of that field uses no extra memory.
 
-The sizes in the table assume that `n` and `k` are 3, that `baseline` is a window, and that counts fit in 32 bits and
-sums in 64 bits. Tiles grow to accommodate larger numbers, so sums do not overflow. A tile with numeric input also
-counts how many inputs were invalid.
+The sizes in the table assume that `n` and `k` are 3, and that `baseline` is a window. They also assume that counts fit
+in 32 bits and sums in 64 bits. Tiles grow to accommodate larger numbers, so sums do not overflow. If an operator's
+input is numeric, each tile also stores the number of invalid inputs.
 
-Lists, distinct values, distributions and counts per value vary in size. Their size is bounded, and depends only on the
-events. Each stored text value requires up to `max_text_bytes` additional bytes.
+Four kinds of state vary in size: lists, distinct values, number distributions and counts per value. Their size has an
+upper limit, and depends only on which events the tile contains. Each stored text value requires up to `max_text_bytes`
+additional bytes.
 
 The next table shows how each kind of state is combined when tiles are merged.
 
@@ -61,19 +64,22 @@ const TILES: &str = "
 | window | length of a tile |
 |---|---|
 | rolling | the hop |
-| tumbling, series, hopping | the window length or, for a hopping window, its `every` interval |
+| tumbling, series | the window length |
+| hopping | the window's `every` interval |
 | calendar | see the next table |
-| session | [at most the gap](sessions.md#how-far-back) |
+| session | [no longer than the inactivity gap](sessions.md#how-far-back) that closes a session |
 | half-life | the half-life |
-| lifetime, last events | a single tile covers all past events; with a `ttl` or `within`, the tile length is the hop |
+| lifetime, last events | one tile covers all past events; if `ttl` or `within` is set, each tile is one hop long |
 
-Windows begin and end at tile boundaries. The exception is an exact window (`hop: exact`), whose boundary can fall
-inside a tile. Exact windows therefore use separate tiles, each of which stores up to 256 individual events.
+A window normally starts at a tile boundary, but an exact window (`hop: exact`) can start in the middle of a tile. Exact
+windows therefore have their own tiles, each of which stores up to 256 individual events.
 
-Calendar quarters and years also use separate tiles. Older events are stored in tiles that each span a whole quarter.
+Calendar windows of a quarter or a year also have their own tiles. For these windows, older events are stored in tiles
+that each span a whole quarter.
 
-For the other calendar windows, the next table shows the maximum number of tiles in various time zones. The default time
-zone is UTC.
+For shorter calendar windows, the tile length depends on the time zone, which defaults to UTC. The next table shows the
+tile length in several zones, and the maximum number of tiles that each window needs. In UTC, hour windows use 1h tiles,
+and the other windows use 1d tiles.
 
 | time zone | length of a tile | hour | day | week | month | month, last |
 |---|---|---|---|---|---|---|
@@ -82,7 +88,7 @@ zone is UTC.
 const COMBINATIONS: &str = "
 ## Combinations
 
-Every operator works with every window type, except:
+Every operator works with every window type, with these exceptions:
 
 - `rate` requires a fixed-length window, so it does not support lifetime, session, calendar or last-events windows.
 - The `decayed_` operators require a half-life instead of a window. No other operator accepts a half-life.
@@ -187,8 +193,8 @@ fn tiles() -> String {
 
     let _ = writeln!(
         text,
-        "\nA view can store at most {TILES_MAX} tiles per entity. `featuregrid validate` prints the number of\n\
-         tiles and bytes for each view."
+        "\nA view can store at most {TILES_MAX} tiles per entity, so a window that needs more is refused.\n\
+         `featuregrid validate` prints the number of tiles and bytes for each view."
     );
     text
 }

@@ -17,20 +17,20 @@ pub(in crate::cli) struct ClusterBenchArguments {
     brokers: String,
     #[command(flatten)]
     store: StoreArguments,
-    /// Events per second during the measurement of the cost per event.
+    /// Events per second to send while measuring the cost per event.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Cluster sizes for the runs with production settings (event history enabled, 256 ranges, 24 partitions and 1 %
-    /// late events).
+    /// Cluster sizes to measure with production settings, comma-separated. These runs use the event history, 256
+    /// ranges, 24 partitions and 1 % late events.
     #[arg(long, value_delimiter = ',', default_value = "3", value_parser = clap::value_parser!(u8).range(1..=32))]
     nodes: Vec<u8>,
-    /// Number of events sent at full speed to each cluster in --nodes [default: 20 times --rate times --seconds].
+    /// Number of events to send at full speed in each run that --nodes specifies [default: 20 * --rate * --seconds].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     events: Option<u64>,
-    /// Deadline of a read.
+    /// Deadline for each read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
     deadline: Duration,
     /// Output format.

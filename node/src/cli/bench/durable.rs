@@ -17,16 +17,16 @@ pub(in crate::cli) struct DurableBenchArguments {
     /// Number of entities on the node during the read and recovery measurements.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     entities: u32,
-    /// Number of events that are ingested with and without snapshots.
+    /// Number of events to ingest when comparing ingest with and without snapshots.
     #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     events: u64,
     /// Interval between snapshots of a range.
     #[arg(long, default_value = "60s", value_parser = super::memory::span)]
     interval: Span,
-    /// Events per second while reads are measured, and in the minute before the recovery.
+    /// Events per second to ingest during the read measurements, and during the minute before the recovery measurement.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// Number of measurements; the result is their median.
+    /// Number of times to repeat the measurement. The median is reported.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Length of each read measurement, in seconds.

@@ -13,12 +13,12 @@ pub(in crate::cli) struct MemoryBenchArguments {
     /// Number of entities.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
-    /// Measure the memory of this many event ids instead.
+    /// Measure the memory used by this many event ids, instead of the memory used by entities.
     ///
     /// The events belong to 100,000 entities and one day.
     #[arg(long, conflicts_with_all = ["keys", "events", "span", "zipf"])]
     ids: Option<u64>,
-    /// Distribute events over entities by a Zipf law with this exponent.
+    /// Spread the events across entities according to a Zipf distribution with this exponent.
     ///
     /// The k-th most active entity gets 1 / k^ZIPF as many events as the most active one. Six windows from 1m to 30d
     /// are measured twice: with count and sum, and with five statistics.

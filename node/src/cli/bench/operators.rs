@@ -11,10 +11,12 @@ use crate::cli::ReportFormat;
 /// `featuregrid bench operators`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct OperatorsBenchArguments {
-    /// Number of reads for each feature and kind of key. Three events precede each read.
+    /// Number of reads per feature, measured separately for quiet keys and busy keys. Three events are applied before
+    /// each read.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     reads: u32,
-    /// Measure only the features whose definition contains this text, plus the sum that they are compared with.
+    /// Measure only the features whose definition contains this text. The `sum` feature that serves as the baseline is
+    /// always measured.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
     /// Output format.

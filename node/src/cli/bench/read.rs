@@ -13,10 +13,10 @@ pub(in crate::cli) struct ReadBenchArguments {
     /// Kafka bootstrap servers; without them, the log is a local file.
     #[arg(long)]
     brokers: Option<String>,
-    /// Number of events before the measurement.
+    /// Number of events to ingest before the measurement starts.
     #[arg(long, default_value_t = 1_000_000)]
     events: u64,
-    /// Number of measurements of each case; the result is their median.
+    /// Number of times to measure each case. The median is reported.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Length of each measurement, in seconds.

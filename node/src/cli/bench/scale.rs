@@ -15,10 +15,11 @@ use crate::cli::{INTERRUPTED, shutdown_signal};
 /// `featuregrid bench scale`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct ScaleBenchArguments {
-    /// Number of entities; one run for each number. The ratios compare the last run with the first.
+    /// Entity counts, comma-separated. The benchmark runs once for each count, and reports ratios that compare the last
+    /// run with the first.
     #[arg(long, value_delimiter = ',', default_value = "2000000,20000000", value_parser = clap::value_parser!(u64).range(1..=1 << 32))]
     entities: Vec<u64>,
-    /// Number of measured events, after each entity's first event.
+    /// Number of events to measure. Before the measurement starts, each entity receives one initial event.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     events: u64,
     /// Memory for the entities; those that do not fit are evicted to disk.

@@ -30,11 +30,12 @@ use crate::cli::variables::OwnerArguments;
 /// `featuregrid plan`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct PlanArguments {
-    /// The current definitions (a YAML file or a folder). If NEW is omitted, FILE is instead treated as the new
-    /// definitions, and is compared with the cluster.
+    /// Definitions (a YAML file or a folder). If you give only FILE, it is compared with the running cluster. If you
+    /// also give NEW, FILE is the old version.
     #[arg(value_name = "FILE")]
     first: PathBuf,
-    /// New definitions. With --only, all paths are treated as new definitions, and are compared with the cluster.
+    /// New definitions to compare with FILE. With --only, FILE and NEW together form the new definitions, and are
+    /// compared with the running cluster.
     new: Vec<PathBuf>,
     #[command(flatten)]
     owner: OwnerArguments,

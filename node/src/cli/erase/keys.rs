@@ -13,10 +13,12 @@ use crate::cli::output::print_warnings;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArguments {
-    /// A join key and one of its values. Each argument is a separate key: two arguments do not form a composite key.
+    /// A join key and its value, such as user_id=u1. Multiple arguments are treated as separate keys, not as one
+    /// composite key.
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<String>,
-    /// A CSV, JSON or Parquet file. Each value in a column named after a join key is treated as a separate key.
+    /// A CSV, JSON or Parquet file of keys. Name each column after a join key, such as user_id. Every value in these
+    /// columns is treated as a separate key.
     #[arg(long)]
     file: Option<PathBuf>,
 }

@@ -35,8 +35,8 @@ const BATCH_DEADLINE: Duration = Duration::from_secs(60);
     .multiple(true)
     .conflicts_with_all(["event", "file", "delete"]))]
 pub(super) struct ManyEventsArguments {
-    /// Event files (JSON, CSV or Parquet) or folders to push, local or in a bucket (s3://, gs://, az://); `-` is
-    /// standard input.
+    /// Event files (JSON, CSV or Parquet) or folders to push, either local or in a bucket (s3://, gs://, az://). Use
+    /// `-` for standard input.
     ///
     /// The events are appended in order. Invalid ones are skipped and counted.
     #[arg(long, value_name = "PATH", num_args = 1..)]

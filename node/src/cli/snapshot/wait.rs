@@ -19,7 +19,7 @@ pub(in crate::cli) struct SnapshotWaitArguments {
     /// Address of the node.
     #[arg(long, default_value = ADDRESS)]
     address: String,
-    /// How long to wait, including the node's startup.
+    /// How long to wait, including any time that the node needs to start.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
 }

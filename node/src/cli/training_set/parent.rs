@@ -19,7 +19,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ParentProcessArguments {
-    /// Print the progress on stderr.
+    /// Print progress reports to stderr in this format.
     #[arg(long, value_enum)]
     progress: Option<ProgressFormat>,
     /// Exit when stdin is closed, for example because the parent process was killed.

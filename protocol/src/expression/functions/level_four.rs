@@ -35,7 +35,7 @@ pub(super) const GEOMETRY: [FunctionSpec; 10] = [
         "atan2",
         &[Number; 2],
         &ExpressionFunction::ArcTangent2,
-        "angle between the x-axis and a point, whose coordinates are given in the order y, x",
+        "angle in radians from the positive x-axis to the point (x, y); the first argument is y, and the second is x",
     ),
     numeric("radians", &[Number], &ExpressionFunction::Radians, "converts degrees to radians"),
     numeric(
@@ -63,9 +63,9 @@ pub(super) const TEXTS: [FunctionSpec; 4] = [
             &[Text, Whole, Whole],
             TEXT,
             Plain(&ExpressionFunction::Substring),
-            "characters from the start index (counted from 0) up to, but not including, the end index, which defaults \
-             to the end of the text; invalid if the start is negative or greater than the end, or if the result \
-             exceeds 4 KiB",
+            "the characters between a start index (inclusive) and an end index (exclusive), so \
+             `substring(\"hello\", 1, 3)` is `el`; without an end index, returns the rest of the text; invalid if the \
+             start is negative or greater than the end, or if the result exceeds 4 KiB",
         )
     },
     spec(
@@ -89,8 +89,8 @@ pub(super) const TEXTS: [FunctionSpec; 4] = [
         &[Text; 2],
         ReturnType::List,
         OfList(ListFunction::Split),
-        "splits the text at each occurrence of the second argument; invalid if the text exceeds 4 KiB; in a feature \
-         that returns a list, also invalid if there are more than 256 parts",
+        "splits the text at each occurrence of the second argument; invalid if the text exceeds 4 KiB; a feature that \
+         returns a list is also limited to 256 parts, beyond which the result is invalid",
     ),
 ];
 
@@ -102,7 +102,7 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::Exists),
         "whether the condition is true for at least one item `x`",
     )
-    .null("null if the condition is null for at least one item and true for none"),
+    .null("if the condition is null for an item, the result is null, unless the condition is true for another item"),
     spec(
         "all",
         &[List, Variable, Condition],
@@ -110,7 +110,7 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::All),
         "whether the condition is true for every item `x`",
     )
-    .null("null if the condition is null for at least one item and false for none"),
+    .null("if the condition is null for an item, the result is null, unless the condition is false for another item"),
     spec(
         "filter",
         &[List, Variable, Condition],
@@ -118,13 +118,13 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::Filter),
         "the items `x` for which the condition is true",
     )
-    .null("an item whose condition is null is left out"),
+    .null("an item is left out if the condition is null for that item"),
     spec(
         "map",
         &[List, Variable, Any],
         ReturnType::List,
         OfList(ListFunction::Map),
-        "the result of evaluating the expression for each item `x`",
+        "the result of evaluating the second argument for each item `x`",
     )
     .null("null results remain in the list"),
     spec("distinct", &[List], ReturnType::List, OfList(ListFunction::Distinct), "first occurrence of each item")

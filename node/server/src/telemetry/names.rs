@@ -28,8 +28,8 @@ pub const EVENTS_REJECTED: MetricDescriptor = counter(
 pub const FIELDS_BAD: MetricDescriptor = counter(
     "featuregrid_fields_bad_total",
     &["source", "field"],
-    "Records in which a field that the definitions use had the wrong type, was out of range, or lost digits because it \
-     has no declared type",
+    "Records with a bad value in a field that the definitions use. A value is bad if it has the wrong type, is out of \
+     range, or loses digits because the field has no declared type",
 );
 /// Numbers that lost digits.
 pub const FIELDS_ROUNDED: MetricDescriptor = counter(
@@ -60,8 +60,8 @@ pub const DEAD_LETTERS_WRITTEN: MetricDescriptor = counter(
 pub const DEAD_LETTER_ENTRIES: MetricDescriptor = counter(
     "featuregrid_dead_letter_entries_total",
     &[],
-    "Writes to dead-letter storage: entries in the dead-letter file (each contains a batch of dead letters), or \
-     records in the dead-letter topic",
+    "Writes to dead-letter storage. In a dead-letter file, each batch of dead letters counts as one write. In a \
+     dead-letter topic, each record counts as one write",
 );
 /// Rows of a view.
 pub const VIEW_ROWS: MetricDescriptor = counter(
@@ -74,8 +74,8 @@ pub const VIEW_CPU: MetricDescriptor = MetricDescriptor {
     ..counter(
         "featuregrid_view_cpu_seconds_total",
         &["view", "work"],
-        "CPU time spent on a view, by type of work: ingest (the view's filters, expressions and windows) or read. \
-         Estimated from a sample of one in 512 rows and entities",
+        "CPU time spent on a view, by type of work: ingest (the view's filters, expressions and windows) or read. The \
+         time is estimated by measuring one in every 512 rows or entities",
     )
 };
 /// Freshness.
@@ -89,10 +89,11 @@ pub const EVENT_TO_FEATURE: MetricDescriptor = seconds(
 pub const STAGE: MetricDescriptor = seconds(
     "featuregrid_stage_seconds",
     &["stage"],
-    "Time that one batch spends in a stage. The stages are queue (from the append to the log until the poll), decode, \
-     route (sending frames of rows to all shards), fold (applying consecutive frames in one shard), visible (from \
-     dispatching a frame until reads include it), read (the shards answering a read), snapshot (one slice of a \
-     snapshot, or of the switch after a backfill) and activate (loading evicted entities from disk)",
+    "Time that one batch spends in a stage. The ingest stages are queue (waiting in the log to be polled), decode, \
+     route (sending the rows to the shards), fold (applying the rows in one shard) and visible (the time from sending \
+     the rows until reads include them). The other stages are read (answering a read in the shards), snapshot (one \
+     step of writing a snapshot, or of switching to a backfill's results) and activate (loading evicted entities from \
+     disk)",
 );
 /// Reads.
 pub const READ: MetricDescriptor = seconds(
@@ -133,7 +134,7 @@ pub const HTTP_EVENTS: MetricDescriptor = counter(
     "featuregrid_http_events_total",
     &["sender", "kind"],
     "Events in acknowledged requests to /events/SOURCE, by kind: valid, invalid (a dead letter) or without_id (valid, \
-     but lacks the event_id of its source)",
+     but missing the event_id field that the source declares)",
 );
 /// Calls by client library.
 pub const REQUESTS: MetricDescriptor = counter(
@@ -161,8 +162,8 @@ pub const PARTITIONS_HALTED: MetricDescriptor =
 pub const SCHEMAS: MetricDescriptor = gauge(
     "featuregrid_schemas",
     &["state"],
-    "Stored schema ids that the node has seen, by state: known, unknown (their records become dead letters), or in \
-     conflict with the registry",
+    "Stored schema ids that the node has seen, by state: known, unknown (records with such an id become dead letters) \
+     or conflict (the registry's schema differs from the stored one)",
 );
 pub const OBSTACLE: MetricDescriptor = gauge(
     "featuregrid_obstacle",
@@ -181,8 +182,8 @@ pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
     ..counter(
         "featuregrid_backpressure_seconds_total",
         &["cause"],
-        "Time for which log readers were paused, summed over their threads, by cause: shards, dead_letters, memory \
-         or definitions",
+        "Total time that the log reader threads have spent paused, by cause: shards, dead_letters, memory or \
+         definitions",
     )
 };
 /// Whether memory pauses ingest.
@@ -227,7 +228,7 @@ pub const MEMORY_NEEDED: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_memory_needed_bytes",
         &[],
-        "While the node is waiting for memory, the memory limit that it needs; otherwise 0",
+        "Memory limit that the node would need in order to continue; 0 unless the node is waiting for memory",
     )
 };
 /// Entities.
@@ -240,7 +241,7 @@ pub const ACTORS: MetricDescriptor = gauge(
 pub const MEMBERS: MetricDescriptor = gauge(
     "featuregrid_members",
     &["state"],
-    "Cluster members by state as seen by this node, itself included: alive, leaving, suspect or down",
+    "Cluster members that this node knows about, including itself, by state: alive, leaving, suspect or down",
 );
 /// Log readers.
 pub const PARTITIONS: MetricDescriptor = gauge(
@@ -252,8 +253,8 @@ pub const PARTITIONS: MetricDescriptor = gauge(
 pub const RANGES: MetricDescriptor = gauge(
     "featuregrid_ranges",
     &["state"],
-    "Key ranges of this node by state: owned, held (replicas that serve reads, owned ranges included) or coming \
-     (replicas that are being restored or are catching up)",
+    "Key ranges of this node by state: owned, held (all replicas that serve reads, including the owned ranges) or \
+     coming (replicas that are being restored or are catching up)",
 );
 /// Ownership changes.
 pub const RANGE_MOVES: MetricDescriptor = counter(
@@ -264,7 +265,7 @@ pub const RANGE_MOVES: MetricDescriptor = counter(
 pub const EFFECTS_REFUSED: MetricDescriptor = counter(
     "featuregrid_effects_refused_total",
     &[],
-    "Snapshot and manifest writes that were not sent because the lease ended after they were scheduled",
+    "Scheduled snapshot and manifest writes that were dropped because the node's lease ended before they were sent",
 );
 pub const FEED_EVENTS: MetricDescriptor = counter(
     "featuregrid_feed_events_total",
@@ -297,8 +298,8 @@ pub const LEASE_VALID: MetricDescriptor = gauge(
 pub const LEASE_ASKED: MetricDescriptor = counter(
     "featuregrid_lease_asked_total",
     &[],
-    "Liveness queries from other nodes about this node; if the count keeps rising, gossip between the nodes is \
-     disrupted",
+    "Number of times that another node has asked, through the object store, whether this node is still alive. If the \
+     count keeps rising, gossip between the nodes is disrupted",
 );
 pub const RELOADED: MetricDescriptor =
     counter("featuregrid_reloaded_entities_total", &[], "Evicted entities that were brought back into memory");
@@ -310,19 +311,20 @@ pub const SCANNED_EVICTED: MetricDescriptor = counter(
 pub const MERGED_TILES: MetricDescriptor = counter(
     "featuregrid_merged_tiles_total",
     &[],
-    "Closed tiles whose sketches or lists a read had to merge, because the result was not cached",
+    "Closed tiles that reads had to merge because the merged result was not cached. Only tiles that contain sketches \
+     or lists are counted",
 );
 pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
     "featuregrid_retractions_unmatched_total",
     &[],
-    "Row changes for which a view did not contain the row's previous version; a value above 0 means that the view is \
-     incorrect",
+    "Row updates and deletions for which a view could not find the row's previous version to subtract. A value above 0 \
+     means that the view is incorrect",
 );
 pub const PARTITION_COPIES: MetricDescriptor = counter(
     "featuregrid_partition_copies_total",
     &["source"],
-    "Duplicate events that were counted twice because the copies arrived in different partitions. Duplicates are \
-     detected by sampling, and the metric increases by one for each of the event's keys",
+    "Duplicate events that were counted twice because the copies arrived in different partitions. Detection relies on \
+     sampling, so some duplicates can be missed. An event with several keys adds one to the metric for each key",
 );
 pub const LOG_UNVERIFIED: MetricDescriptor = counter(
     "featuregrid_log_unverified_total",
@@ -337,9 +339,9 @@ pub const CONTROL_INDEX: MetricDescriptor =
 pub const STORE_REQUESTS: MetricDescriptor = counter(
     "featuregrid_store_requests_total",
     &["request", "outcome"],
-    "Object store requests by type and outcome. The outcomes for `get` are found, absent or unavailable; for `list`, \
-     listed or unavailable; for `put`, done, lost (the write's precondition failed), retry or unknown; and for \
-     `delete`, done or unknown",
+    "Object store requests by type and outcome. The possible outcomes depend on the type. For `get`: found, absent or \
+     unavailable. For `list`: listed or unavailable. For `put`: done, lost (the write's precondition failed), retry or \
+     unknown. For `delete`: done or unknown",
 );
 /// Object store traffic.
 pub const STORE_BYTES: MetricDescriptor = MetricDescriptor {
@@ -354,8 +356,8 @@ pub const STORE_BYTES: MetricDescriptor = MetricDescriptor {
 pub const STORE_BILLED: MetricDescriptor = counter(
     "featuregrid_store_billed_requests_total",
     &["class"],
-    "Requests as S3 bills them, including retries and the parts of multipart uploads. The class is write (PUT, POST, \
-     LIST) or read (GET, HEAD)",
+    "Object store requests, counted the way S3 bills them. The count includes retries and the parts of multipart \
+     uploads. The class is write (PUT, POST, LIST) or read (GET, HEAD)",
 );
 /// Reads of snapshot parts.
 pub const PARTS_READ: MetricDescriptor = counter(
@@ -385,8 +387,8 @@ pub const SNAPSHOTS: MetricDescriptor = counter(
 pub const SNAPSHOT_TIME: MetricDescriptor = seconds(
     "featuregrid_snapshot_seconds",
     &[],
-    "Time to write a base or a delta of one range, from the start of its scan until it is committed in the object \
-     store",
+    "Time to write one base or delta snapshot of a range, from the start of the scan until the snapshot is committed \
+     to the object store",
 );
 /// Size of snapshots.
 pub const SNAPSHOT_BYTES: MetricDescriptor =
@@ -412,7 +414,7 @@ pub const HISTORY_LAG: MetricDescriptor = gauge(
 pub const BACKFILL_RUNNING: MetricDescriptor = gauge(
     "featuregrid_backfill_running",
     &[],
-    "1 from the start of a backfill or an import until the switch to its results",
+    "1 while a backfill or an import is in progress; returns to 0 when the cluster switches to the results",
 );
 /// Progress of the backfill.
 pub const BACKFILL_RECORDS: MetricDescriptor = gauge(
@@ -432,7 +434,7 @@ pub const SNAPSHOT_DEBT_MAX: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_snapshot_debt_max_bytes",
         &[],
-        "Limit of featuregrid_snapshot_debt_bytes; at the limit, further snapshots wait",
+        "Upper limit for featuregrid_snapshot_debt_bytes; when the limit is reached, further snapshots wait",
     )
 };
 /// Overdue snapshots.
@@ -460,7 +462,8 @@ pub const RECOVERY_TIME: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_recovery_seconds",
         &[],
-        "Time from startup until the catch-up records were applied, or until now if the node is still catching up",
+        "Time that the node took to catch up with the log after startup. While the node is still catching up, the \
+         value is the time elapsed so far",
     )
 };
 pub const CLOCK_OFFSET: MetricDescriptor = MetricDescriptor {
@@ -515,31 +518,35 @@ pub const SINK_STOPPED: MetricDescriptor = gauge(
     "1 if the most recent attempt to call a destination or a model failed",
 );
 pub const SINK_HOLDS_INGEST: MetricDescriptor =
-    gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while a backlog of events is waiting for a sink");
+    gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while ingest is waiting for a sink to catch up");
 pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
 
 // Tables. Each is reported by the node that runs its loader, which copies the table's source to the object store.
 pub const TABLE_STATE: MetricDescriptor = gauge(
     "featuregrid_table_state",
     &["table", "state"],
-    "1 for the current state of a table loader that this node runs: `loading`, `ready`, `waiting` or `refused`",
+    "State of each table loader that runs on this node: `loading`, `ready`, `waiting` or `refused`. The series for the \
+     current state has the value 1",
 );
 /// The lag of a table's loader.
 pub const TABLE_LAG: MetricDescriptor = gauge(
     "featuregrid_table_lag_seconds",
     &["table"],
-    "Time since a table's loader was last at the end of its source, excluding the `check` interval for files",
+    "Time since a table's loader was last up to date with its source. For a table that is loaded from files, the lag \
+     excludes the interval between checks for new files (`check`)",
 );
 /// The rows of a table's last load.
 pub const TABLE_LOAD_ROWS: MetricDescriptor = gauge(
     "featuregrid_table_load_rows",
     &["table", "outcome"],
-    "Rows in a table's most recent load that read new data: `loaded`, `changed`, `deleted`, `rejected` or `incomplete`",
+    "Rows in a table's most recent load, by outcome: `loaded`, `changed`, `deleted`, `rejected` or `incomplete`. Loads \
+     that found no new data are ignored",
 );
 pub const TABLE_STALE_ROWS: MetricDescriptor = gauge(
     "featuregrid_table_stale_rows",
     &["table"],
-    "Table rows that are still served although their file was removed or their replacement was rejected",
+    "Stale table rows that are still served. A row becomes stale if its file is removed, or if a newer version of the \
+     row is rejected",
 );
 
 // Derived sources, which add looked-up fields to the events of a parent source.
@@ -553,8 +560,8 @@ pub const DERIVED_RECORDS: MetricDescriptor = gauge(
 pub const DERIVED_MARKED_LOOKUPS: MetricDescriptor = gauge(
     "featuregrid_derived_marked_lookups",
     &["source", "mark"],
-    "Approximate lookups since a derived source was created, including repaired lookups, by mark: `later`, `rounded` \
-     or `unfilled`",
+    "Approximate lookups since a derived source was created, by mark: `later`, `rounded` or `unfilled`. The count \
+     includes lookups that have since been repaired",
 );
 pub const DERIVED_NEEDS_REPAIR: MetricDescriptor = gauge(
     "featuregrid_derived_needs_repair",
@@ -564,11 +571,11 @@ pub const DERIVED_NEEDS_REPAIR: MetricDescriptor = gauge(
 pub const DERIVED_LAG: MetricDescriptor = gauge(
     "featuregrid_derived_lag_seconds",
     &["source"],
-    "How far a derived source's views on this node lag behind its parent's topic",
+    "How far a derived source's views on this node lag behind the parent source's topic",
 );
 
 pub const ERASURE_PENDING: MetricDescriptor =
-    gauge("featuregrid_erasure_pending_seconds", &[], "Age of the oldest erasure that is not complete, or 0");
+    gauge("featuregrid_erasure_pending_seconds", &[], "Age of the oldest unfinished erasure; 0 if there is none");
 pub const ERASED_RECORDS: MetricDescriptor = counter(
     "featuregrid_erased_records_total",
     &[],
@@ -582,12 +589,13 @@ pub const JANITOR_DELETED: MetricDescriptor = counter(
 pub const JANITOR_SWEEPS: MetricDescriptor = counter(
     "featuregrid_janitor_sweeps_total",
     &["kind", "outcome"],
-    "Completed or failed cleanup sweeps for old objects. Only the owner of the first range runs them",
+    "Completed or failed cleanup sweeps for old objects. Only the node that owns the first key range runs these sweeps",
 );
 pub const LOCAL_LOG_DELETED: MetricDescriptor = counter(
     "featuregrid_local_log_deleted_records_total",
     &[],
-    "Records that node.log_keep has deleted from the local log of a node without Kafka",
+    "Records deleted from the local log because they were older than node.log_keep. Applies only to a node without \
+     Kafka",
 );
 pub const LIFETIME_LIMIT_USED: MetricDescriptor = gauge(
     "featuregrid_lifetime_limit_used_ratio",

@@ -7,8 +7,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.file",
         kind: SettingKind::Text,
         default: None,
-        meaning: "File with the issuers, API tokens and grants that control access to the client ports. The file is \
-            reloaded every second. Without it, every caller has full access.",
+        meaning: "File with the JWT issuers, API tokens and grants that control access to the client ports. The file \
+            is reloaded every second. Without it, every caller has full access.",
         range: "path of a YAML file",
         flag: Some(SettingFlag {
             name: "--access",
@@ -21,9 +21,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.audit",
         kind: SettingKind::Text,
         default: Some("log"),
-        meaning: "Destination of the audit log, which lists refused calls and any call that requires the define, operate or erase role. If \
-            the node cannot write the file, it refuses the calls that require these roles. You can rename the file \
-            at any time.",
+        meaning: "Destination of the audit log. The audit log records all refused calls, and all calls that require \
+            the define, operate or erase role. If the node cannot write to the audit file, it refuses calls that \
+            require these roles. You can rotate the file at any time by renaming it.",
         range: "log, off, or the path of a file; needs access.file",
         flag: Some(SettingFlag {
             name: "--access-audit",
@@ -50,8 +50,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.service_account",
         kind: SettingKind::Text,
         default: Some("/var/run/secrets/kubernetes.io/serviceaccount"),
-        meaning: "Folder that contains the files token and ca.crt, which the node uses to fetch the keys of an \
-            issuer that has `kubernetes: true`.",
+        meaning: "Folder that contains the Kubernetes service account's `token` and `ca.crt` files. The node uses \
+            these files to fetch the keys for any JWT issuer that has `kubernetes: true`.",
         range: "path of a folder",
         flag: Some(SettingFlag {
             name: "--access-service-account",

@@ -9,8 +9,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "backfill.rate",
         kind: SettingKind::Count(1, 1_000_000_000),
         default: None,
-        meaning: "Records per second that this node reads for a backfill or an import. If it is not set, a backfill \
-            uses the CPU time left over from reads and live ingest.",
+        meaning: "Maximum number of records per second that this node reads for a backfill or an import. If no limit \
+            is set, a backfill uses the CPU time left over from reads and live ingest.",
         range: "1 to 1000000000",
         flag: Some(SettingFlag {
             name: "--backfill-rate",
@@ -23,9 +23,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "backfill.repair",
         kind: SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(6 * 3600)),
         default: Some("1m"),
-        meaning: "Initial delay between repairs of a derived source. A repair replaces approximate lookups. The delay \
-            doubles, up to 6h, while new approximate lookups keep appearing. With off, the affected values stay \
-            flagged until you run `apply --refill`.",
+        meaning: "Initial delay between repairs of a derived source. A repair is an automatic backfill that replaces \
+            approximate lookup results. If new approximate results keep appearing, the delay keeps doubling, up to 6h. \
+            With `off`, the affected values stay flagged until you run `apply --refill`.",
         range: "1s to 6h, or off",
         flag: Some(SettingFlag {
             name: "--backfill-repair",
@@ -38,8 +38,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "backfill.repairs_per_day",
         kind: SettingKind::Count(1, 1_000_000),
         default: Some("4"),
-        meaning: "Average number of repairs that the cluster may run per day. Up to 8 unused repairs can accumulate. \
-            A long repair counts as one repair for every 15 minutes that it runs.",
+        meaning: "Average number of repairs that the cluster may run per day. Any unused allowance carries over, up to \
+            a total of 8 repairs. A long repair counts as one repair for every 15 minutes that it runs.",
         range: "1 to 1000000",
         flag: Some(SettingFlag {
             name: "--repairs-per-day",

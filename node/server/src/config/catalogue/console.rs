@@ -22,8 +22,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::SomeOf(&["auto", "read", "define", "operate"]),
         default: Some("auto"),
         meaning: "Roles that the console may use. Without the operate role, the console shows no entity keys or \
-            records. With auto, the console has all three roles on a loopback address, and only the read role on any \
-            other address.",
+            records. With `auto`, the console has the read, define and operate roles if it listens on a loopback \
+            address. On any other address, it has only the read role.",
         range: "auto, or a comma-separated list of roles (read, define, operate)",
         flag: Some(SettingFlag {
             name: "--console-roles",

@@ -7,8 +7,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.listen",
         kind: SettingKind::AddressOrOff,
         default: Some("off"),
-        meaning: "Address for traffic between nodes, UDP and TCP; `off` for a single node. All nodes in a cluster must \
-            use the same store.url, topics and gossip.keys.",
+        meaning: "Address for UDP and TCP traffic between nodes. Use `off` for a single node. All nodes in a cluster \
+            must use the same store.url, topics and gossip.keys.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--gossip",
@@ -35,8 +35,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.seeds",
         kind: SettingKind::Addresses,
         default: None,
-        meaning: "Nodes to contact first; they provide the addresses of the other nodes. A DNS name that resolves to \
-            several nodes is enough, such as the name of a headless Kubernetes service.",
+        meaning: "Nodes to contact first; they provide the addresses of the other nodes. You can give a single DNS \
+            name that resolves to several nodes, such as the name of a headless Kubernetes service.",
         range: "a comma-separated list of HOST:PORT",
         flag: Some(SettingFlag {
             name: "--seeds",
@@ -50,9 +50,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Secret,
         default: None,
         meaning: "Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used to \
-            decrypt. To rotate keys, set OLD,NEW on all nodes, then NEW,OLD, then NEW. Changes to a key file take \
-            effect without a restart. Keys are never printed. This setting has no flag, because other users of the \
-            machine can read a command line.",
+            decrypt. To rotate the key, change this setting on all nodes three times: first to `OLD,NEW`, then to \
+            `NEW,OLD`, and finally to `NEW`. Changes to a key file take effect without a restart. Keys are never \
+            printed. This setting has no flag, because command lines are visible to other users of the machine.",
         range: "a comma-separated list of 32-byte keys in base64, or file:PATH",
         flag: None,
     },
@@ -74,8 +74,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.profile",
         kind: SettingKind::OneOf(&["fast", "mid"]),
         default: Some("fast"),
-        meaning: "How quickly an unresponsive node is considered down: after 0.5 to 1 s with fast, or after 2 to 3 s \
-            with mid. Use mid for machines or networks that often stall.",
+        meaning: "How quickly an unresponsive node is considered down: after 0.5 to 1 s with `fast`, or after 2 to 3 s \
+            with `mid`. Use `mid` for machines or networks that often stall.",
         range: "fast or mid",
         flag: Some(SettingFlag {
             name: "--gossip-profile",
@@ -88,8 +88,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.copies",
         kind: SettingKind::Count(1, 7),
         default: Some("2"),
-        meaning: "Number of nodes that hold each range: its owner and the replicas that can take over. The value must \
-            be the same on all nodes. If the cluster has fewer nodes than copies, every node holds all ranges.",
+        meaning: "Replication factor: the number of nodes that hold each range, including its owner. The other nodes \
+            can take over if the owner fails. The value must be the same on all nodes. If the cluster has fewer nodes \
+            than this number, every node holds all ranges.",
         range: "1 to 7",
         flag: Some(SettingFlag {
             name: "--copies",

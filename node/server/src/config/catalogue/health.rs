@@ -10,7 +10,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.sample",
         kind: SettingKind::SampleRate,
         default: Some("100/s"),
-        meaning: "Rate at which a node samples the served rows of each view to monitor feature health.",
+        meaning: "Sampling rate for feature health monitoring: how many of the served rows a node samples from each \
+            view.",
         range: "ROWS/s, all or off",
         flag: Some(SettingFlag {
             name: "--health-sample",
@@ -23,8 +24,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.push",
         kind: SettingKind::OneOf(&["before", "after"]),
         default: Some("before"),
-        meaning: "Which values to sample for feature health when an event is pushed: those from before the event, or those from after it. Choose the \
-            values that your models score.",
+        meaning: "Which values to sample for feature health when an event is pushed: those from before the event, or \
+            those from after it. Choose the values that your models use as inputs.",
         range: "before or after",
         flag: Some(SettingFlag {
             name: "--health-push",

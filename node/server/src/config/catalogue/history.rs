@@ -10,9 +10,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "history.every",
         kind: SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(3600)),
         default: Some("5m"),
-        meaning: "Interval at which new events are written to store.url as Parquet, for training sets that need events \
-            older than the topic's retention. To write these files, the node reads the topic a second time. If \
-            store.url is not set, nothing is written.",
+        meaning: "Interval at which new events are written to store.url as Parquet files. This event history lets \
+            training sets use events that the topic no longer retains. To write the files, the node reads the topic a \
+            second time. If store.url is not set, nothing is written.",
         range: "1s to 1h, or off",
         flag: Some(SettingFlag {
             name: "--history-every",
@@ -39,7 +39,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::DurationOr("off", Span::seconds(3600), limits::DURATION_MAX),
         default: Some("off"),
         meaning: "How long to wait after a day ends before merging each partition's files for that day. During the \
-            merge, other tools can briefly see a row twice. Has no effect if history.every is off.",
+            merge, other tools that read the files may briefly see duplicate rows. Has no effect if history.every is \
+            off.",
         range: "1h to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--history-compact-after",

@@ -21,10 +21,11 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "kafka.settings",
         kind: SettingKind::KafkaSettings,
         default: None,
-        meaning: "librdkafka settings under their original names, for consumers and producers. Secrets are never \
-            printed. Values from the file, the environment and flags are merged setting by setting, so a password can \
-            come from FEATUREGRID_KAFKA__SETTINGS and the rest from the file. sasl.password and \
-            sasl.oauthbearer.client.secret may be given as file:PATH, in which case the file is reread every second.",
+        meaning: "Settings for the node's Kafka consumers and producers, using librdkafka's names. Secrets are never \
+            printed. Settings from the configuration file, the environment and flags are merged. For example, a \
+            password can come from FEATUREGRID_KAFKA__SETTINGS while the other settings come from the configuration \
+            file. To read sasl.password or sasl.oauthbearer.client.secret from a separate file, use the value \
+            file:PATH. That file is reread every second.",
         range: "a map of NAME: VALUE (the value ~ removes a setting), or NAME=VALUE, one per line",
         flag: Some(SettingFlag {
             name: "--kafka-setting",
@@ -52,9 +53,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "kafka.group",
         kind: SettingKind::Text,
         default: Some("auto"),
-        meaning: "Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools \
-            show the lag. No consumer joins the group, and the node does not read these offsets. With ACLs, \
-            the node needs READ on the group.",
+        meaning: "Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools show \
+            the lag. No consumer joins the group, and the node does not read these offsets. If Kafka uses ACLs, the \
+            node needs READ permission on the group.",
         range: "auto (featuregrid-PROJECT), name of a group, or off",
         flag: Some(SettingFlag {
             name: "--kafka-group",

@@ -48,8 +48,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.only",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Treat the definitions as covering only one owner's objects. The files specify the owner. Starting \
-            the node then leaves other owners' objects unchanged.",
+        meaning: "Apply only the objects that belong to one owner (team). The definition files specify the owner. \
+            Starting the node then leaves other owners' objects unchanged.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--only",
@@ -62,9 +62,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.data",
         kind: SettingKind::Text,
         default: None,
-        meaning: "This node's data folder, which contains its caches. The folder also contains the log if Kafka is not \
-            used, the object store if store.url is not set, and the dead letters if kafka.dead_letters is not set. The \
-            folder is created if it is missing, and only one process can use it at a time. Required.",
+        meaning: "This node's data folder, which contains its caches. If Kafka is not used, the folder also contains \
+            the log. Similarly, it contains the object store unless you set store.url, and the dead letters unless you \
+            set kafka.dead_letters. The folder is created if it is missing, and only one process can use it at a time. \
+            Required.",
         range: "path of a folder",
         flag: Some(SettingFlag {
             name: "--data",
@@ -92,9 +93,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.shards",
         kind: SettingKind::Count(1, RANGES_MAX),
         default: None,
-        meaning: "Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four per \
-            core, and never exceeds the number of ranges. The number of shards does not affect feature values, and may \
-            differ between nodes and across restarts.",
+        meaning: "Number of shards, which are the workers that process this node's ranges in parallel. Defaults to \
+            four per core, and never exceeds the number of ranges. The number of shards does not affect feature \
+            values, and may differ between nodes and across restarts.",
         range: "1 to 16384",
         flag: Some(SettingFlag {
             name: "--shards",
@@ -108,8 +109,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Size,
         default: None,
         meaning: "Memory that the whole process may use. Defaults to the memory of the container or machine. Queues \
-            and caches are sized according to this limit. At 70 % of the limit, the node evicts more entities, and at \
-            85 % it pauses ingest. Set a limit if the node shares a machine with other processes.",
+            and caches are sized according to this limit. At 70 % of the limit, the node evicts more entities to disk. \
+            At 85 %, it pauses ingest. Set a limit if the node shares a machine with other processes.",
         range: "a size of at least 256MiB, for example 16GiB",
         flag: Some(SettingFlag {
             name: "--memory-limit",
@@ -154,7 +155,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: Some("forever"),
         meaning: "Retention of events in the local log of a node without Kafka, measured from each event's log \
             timestamp. An event is always kept until snapshots, sinks and the event history have processed it. For a \
-            pushed table row, the retention period starts when the row is replaced or deleted.",
+            row that was pushed to a table, the retention period starts only when the row is replaced or deleted.",
         range: "1s to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--log-keep",
@@ -195,8 +196,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.drill",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Test a backup alongside production. The store must be a fresh copy. The node reads the topics, but \
-            writes nothing to Kafka or to any sink, and communicates only with other nodes in drill mode.",
+        meaning: "Run in drill mode, which tests a backup while production keeps running. The node's object store must \
+            be a fresh copy that no production node has used. The node reads the topics, but writes nothing to Kafka \
+            or to any sink, and communicates only with other nodes in drill mode.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--drill",
@@ -210,7 +212,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, \
-            even if its address changes. Defaults to the host name and the port of gossip.listen.",
+            even if its address changes. The default name combines the machine's host name with the port from \
+            gossip.listen.",
         range: "a name",
         flag: Some(SettingFlag {
             name: "--name",

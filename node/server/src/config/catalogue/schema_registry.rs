@@ -8,8 +8,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "URL of a Confluent-compatible schema registry, for Avro and Protobuf records that have a schema id. \
-            Apicurio's URL ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first \
-            schema that the registry returns for an id is stored in the object store and never changes.",
+            Apicurio's URL ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first time \
+            the registry returns a schema for an id, that schema is saved in the object store. The saved schema never \
+            changes.",
         range: "an http:// or https:// URL without a password",
         flag: Some(SettingFlag {
             name: "--schema-registry",
@@ -48,8 +49,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "schema_registry.token_file",
         kind: SettingKind::SecretFile,
         default: None,
-        meaning: "File with a bearer token, instead of a user and a password. It is read for each request, so you can \
-                  replace it at any time.",
+        meaning: "File with a bearer token, to use instead of a user name and password. The file is read for each \
+            request, so you can replace it at any time.",
         range: "path of a file",
         flag: Some(SettingFlag {
             name: "--schema-registry-token-file",

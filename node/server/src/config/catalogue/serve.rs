@@ -10,7 +10,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.listen",
         kind: SettingKind::Address,
         default: Some("127.0.0.1:7450"),
-        meaning: "Address of the gRPC API, which the command line also uses.",
+        meaning: "Address of the gRPC API, which the command-line tools also use.",
         range: "HOST:PORT; port 0 selects a free port",
         flag: Some(SettingFlag {
             name: "--listen",
@@ -38,8 +38,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.http_events",
         kind: SettingKind::Switch,
         default: Some("false"),
-        meaning: "Accept events at POST /events/SOURCE on the port of serve.feast, including from Pub/Sub and Amazon \
-            Data Firehose. Without access control, anyone who can reach that port can then push.",
+        meaning: "Accept events at POST /events/SOURCE, for example from Pub/Sub or Amazon Data Firehose. This \
+            endpoint uses the same port as serve.feast. Without access control, anyone who can reach that port can \
+            push events.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--http-events",
@@ -52,8 +53,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "serve.metrics",
         kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:9464"),
-        meaning: "Address of /metrics for Prometheus and of the probes /livez and /readyz. If the address is already \
-            in use, the node behaves as described for serve.feast.",
+        meaning: "Address that serves the Prometheus endpoint /metrics and the probes /livez and /readyz. If the \
+            address is already in use, the node behaves as described for serve.feast.",
         range: "HOST:PORT, or off",
         flag: Some(SettingFlag {
             name: "--metrics",
@@ -81,8 +82,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::DurationOr("off", Span::seconds(1), limits::DURATION_MAX),
         default: Some("off"),
         meaning: "Allows the node to serve stale state if the brokers or a source are unavailable when it starts. The \
-            value is the maximum age of that state for reads that do not set `max_staleness`. While the brokers are \
-            unavailable, the node reports itself as ready as long as its state is within this limit.",
+            value is the maximum age of that state. A read can override this limit with `max_staleness`. While the \
+            brokers are unavailable, the node reports itself as ready as long as its state is within this limit.",
         range: "1s to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--outage-staleness",

@@ -24,8 +24,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.endpoint",
         kind: SettingKind::Endpoint,
         default: None,
-        meaning: "Endpoint of an S3 server other than AWS. If it is not set, AWS_ENDPOINT_URL_S3 and \
-            AWS_ENDPOINT_URL apply.",
+        meaning: "Endpoint of an S3-compatible server outside AWS. If no endpoint is set, the node checks the \
+            environment variables AWS_ENDPOINT_URL_S3 and AWS_ENDPOINT_URL.",
         range: "http://HOST:PORT or https://HOST:PORT",
         flag: Some(SettingFlag {
             name: "--store-endpoint",
@@ -38,10 +38,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.region",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Region of an S3 bucket. Defaults to AWS_REGION. If that variable is not set, the default is \
-            us-east-1 for a custom endpoint, and otherwise the region of the AWS profile or instance. There is no \
-            setting for credentials, which come from the environment, the profile (AWS_PROFILE), the pod's role (web \
-            identity) or the instance role, in this order.",
+        meaning: "Region of an S3 bucket. Defaults to AWS_REGION. If that variable is not set, the node uses the \
+            region of the AWS profile or instance (or us-east-1, if a custom endpoint is set). There is no setting for \
+            credentials. The node looks for them in this order: the environment, the profile (AWS_PROFILE), the pod's \
+            role (web identity) and the instance role.",
         range: "name of a region",
         flag: Some(SettingFlag {
             name: "--store-region",
@@ -54,7 +54,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.path_style",
         kind: SettingKind::OneOf(&["auto", "true", "false"]),
         default: Some("auto"),
-        meaning: "Put the bucket name in the request path instead of in the host name. With auto, path-style \
+        meaning: "Put the bucket name in the request path instead of in the host name. With `auto`, path-style \
             requests are used if an endpoint is set.",
         range: "auto, true or false",
         flag: Some(SettingFlag {
@@ -95,8 +95,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.proxy",
         kind: SettingKind::OneOf(&["off", "env"]),
         default: Some("off"),
-        meaning: "Whether bucket requests, including requests for credentials, go through an HTTP proxy. With env, the \
-            node uses HTTPS_PROXY, HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.",
+        meaning: "Whether bucket requests, including requests for credentials, go through an HTTP proxy. With `env`, \
+            the node uses HTTPS_PROXY, HTTP_PROXY and NO_PROXY. In that case, add your cloud's metadata service to \
+            NO_PROXY.",
         range: "off or env",
         flag: Some(SettingFlag {
             name: "--store-proxy",
@@ -123,8 +124,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "store.garbage_age",
         kind: SettingKind::Duration(Span::seconds(5), Span::seconds(86_400)),
         default: Some("1h"),
-        meaning: "Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have \
-            been deleted. Nodes check for these parts and other old objects every 10 minutes. If store.garbage_age is shorter, they use it as the interval instead.",
+        meaning: "Age at which obsolete snapshot parts (those that a newer snapshot has replaced) are deleted. An \
+            erasure is not complete until these parts have been deleted. The cleanup of these parts and other old \
+            objects runs every 10 minutes. If you set an age below 10 minutes, the cleanup runs at that interval \
+            instead.",
         range: "5s to 1d",
         flag: Some(SettingFlag {
             name: "--garbage-age",

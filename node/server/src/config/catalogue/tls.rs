@@ -8,10 +8,11 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual \
-            TLS for all connections between nodes and from gRPC clients. Command-line tools read the tls settings from \
-            FEATUREGRID_CONFIG or the environment. You can replace the files at any time, and new connections use the \
-            new files after a second. If access.file is not set, Feast's API and /metrics do not use TLS, and \
-            serve.feast is off unless you set it.",
+            TLS, both between nodes and for gRPC clients. Command-line tools read the tls settings from the \
+            environment, or from the file that FEATUREGRID_CONFIG points to. You can replace the certificate and key \
+            files at any time. After one second, new connections use the new files. Feast's API and /metrics use TLS \
+            only if access.file is also set. With tls.ca but no access.file, Feast's API is therefore off by default. \
+            To turn it on, set serve.feast explicitly.",
         range: "path of a PEM file",
         flag: Some(SettingFlag {
             name: "--tls-ca",
@@ -64,8 +65,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "tls.clients",
         kind: SettingKind::OneOf(&["required", "optional"]),
         default: Some("required"),
-        meaning: "Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. \
-            Nodes always present certificates to each other.",
+        meaning: "Whether gRPC clients must present a certificate. With `optional`, a client can use an API token or a \
+            JWT instead. Nodes always present certificates to each other.",
         range: "required or optional (optional needs access.file)",
         flag: Some(SettingFlag {
             name: "--tls-clients",

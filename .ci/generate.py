@@ -251,6 +251,15 @@ def field_type(field: FieldDescriptorProto, message: DescriptorProto) -> str:
     return f"{text}, one of `{message.oneof_decl[field.oneof_index].name}`" if field.HasField("oneof_index") else text
 
 
+def oneofs(message: DescriptorProto, comments: Sequence[str]) -> Iterator[str]:
+    """A paragraph for each `oneof` with a comment. `comments` has one entry for each `oneof` of the message."""
+    for number, comment in enumerate(comments):
+        if comment:
+            members = (field for field in message.field if field.HasField("oneof_index"))
+            names = ", ".join(f"`{field.name}`" for field in members if field.oneof_index == number)
+            yield prose(f"At most one of these fields is set: {names}. {comment}")
+
+
 def proto_file(file: FileDescriptorProto) -> Iterator[str]:
     # A path has the numbers of the fields of descriptor.proto that lead to an element, each with an index.
     comments = {tuple(it.path): it.leading_comments + it.trailing_comments for it in file.source_code_info.location}
@@ -274,6 +283,7 @@ def proto_file(file: FileDescriptorProto) -> Iterator[str]:
             for number, field in enumerate(message.field)
         ]
         yield table(["field", "type", "meaning"], rows) if rows else "This message has no fields."
+        yield from oneofs(message, [comments.get((4, at, 8, number), "") for number in range(len(message.oneof_decl))])
     for at, enum in enumerate(file.enum_type):
         yield f"### {enum.name}"
         yield prose(comments[5, at])

@@ -86,12 +86,12 @@ impl RoundingTally {
                 // Above 12 places, an ordinary 18-digit decimal leaves few digits before the point.
                 // A source with `row_key` cannot have a wide one.
                 Ok(scale @ ..=SCALE_MAX) if field.is_wide() || (scale > 12 && !source.has_row_key()) => {
-                    format!("decimal(38, {scale}) holds them")
+                    format!("use decimal(38, {scale}) to avoid rounding")
                 }
-                Ok(scale @ ..=SCALE_MAX) => format!("decimal({scale}) holds them"),
+                Ok(scale @ ..=SCALE_MAX) => format!("use decimal({scale}) to avoid rounding"),
                 _ => format!("they have up to {digits} digits after the point, which no type holds"),
             };
-            format!("{}: {rounded} of {values} values were rounded, {to_zero} to zero; {advice}", field.name)
+            format!("{}: {rounded} of {values} values were rounded ({to_zero} of them to zero); {advice}", field.name)
         };
         source.fields.iter().zip(&self.fields).filter(|(_, counts)| counts.rounded > 0).map(line).collect()
     }

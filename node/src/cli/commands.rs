@@ -41,7 +41,7 @@ If a command's table lists `-o`, you can use `-o json` to print the result as JS
 `init` and `training-set`, `-o` specifies the file to write, so use `--report json` to print the summary as JSON. For
 `ops`, `-o` applies only to `--verify`.
 
-Every command accepts the following flags:
+The following table applies to every command:
 
 ",
     );
@@ -82,11 +82,14 @@ fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Comman
         table(page, specific.into_iter());
     }
     if !shared.is_empty() {
+        let serve = format!("[{SERVE}](#{SERVE})");
         let names = match shared.len() == serve_flags.len() {
-            true => "all flags".to_owned(),
-            false => shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "),
+            true => format!("all flags of {serve}"),
+            false => {
+                format!("these flags of {serve}: {}", shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "))
+            }
         };
-        let _ = writeln!(page, "\nThis command also accepts {names} from [{SERVE}](#{SERVE}).");
+        let _ = writeln!(page, "\nThis command also accepts {names}.");
     }
 }
 

@@ -93,7 +93,7 @@ pub(super) struct ImportArguments {
     format: FileFormatArguments,
     /// Memory to use for sorting, for example 8GiB [default: half of the total memory].
     ///
-    /// The rest is sorted in temporary files, which need about the size of the events as text.
+    /// The rest is sorted in temporary files, which need about twice the size of the events as text.
     #[arg(long, value_parser = featuregrid_base::memory::parse_size)]
     memory: Option<usize>,
     #[command(flatten)]

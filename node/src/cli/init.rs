@@ -194,7 +194,7 @@ fn write_first_case(definitions: &Path, inferred: &InferredDefinitions) {
     let path = featuregrid_cases::file_beside(definitions);
     let command = format!("featuregrid test {}", shell_word(&definitions.to_string_lossy()));
     match featuregrid_init::first_case(inferred).and_then(|text| write_new(&path, &text)) {
-        Ok(()) => remark!("wrote {} with a first case for `{command}`", path.display()),
+        Ok(()) => remark!("wrote {} with a starter test case for `{command}`", path.display()),
         Err(why) => remark!("wrote no case for `{command}`: {why:#}"),
     }
 }

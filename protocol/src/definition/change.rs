@@ -249,8 +249,8 @@ impl ChangeCollector {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);
         }
         if before.push.returns != now.push.returns {
-            let width = if now.push.returns == PushReturns::All { "wider" } else { "narrower" };
-            let subject = format!("push_returns of source {} (its replies may get {width})", now.name);
+            let amount = if now.push.returns == PushReturns::All { "more" } else { "fewer" };
+            let subject = format!("push_returns of source {} (a push may return {amount} features)", now.name);
             self.add(ChangeKind::Changed, subject, ChangeEffect::Immediate);
         }
     }

@@ -133,7 +133,7 @@ def test_null_key_gives_nulls_for_its_views_only(servers, package):
 
 
 def test_rounding_is_reported_but_not_the_error_of_doubles(servers):
-    report = "amount: 2 of 2 values were rounded, 2 to zero; decimal(3) holds them"
+    report = "amount: 2 of 2 values were rounded (2 of them to zero); use decimal(3) to avoid rounding"
     small = EVENTS.replace("NA", "0.004").replace(",10,", ",0.004,")
     content = definitions(shop={"sales": {"sum": "amount", "window": "5m"}})
     assert report in train(servers, content, small)[1].stderr

@@ -381,7 +381,7 @@ def test_running_cluster_moves_to_version_two(servers):
     moved = definitions(features, {"sources": {"payments": {"reading": 1}, "disputes": {"reading": 1}}})
     plan = shop.apply(moved, "plan")
     changes = " ".join(line for line in plan.splitlines() if line.startswith("changed"))
-    assert "may get wider" in changes and "latest" in changes and "plain" not in changes, plan
+    assert "may return more features" in changes and "latest" in changes and "plain" not in changes, plan
     shop.apply(moved)
     assert shop.read() == {"latest": IPHONE, "plain": 1}
 

@@ -27,7 +27,7 @@ pub enum LogError {
     },
     /// A segment of a table log is gone. The partition halts; its state is intact up to there.
     #[error(
-        "{object} is missing, or an earlier segment with offset {wanted} of table `{table}`; restore it from a copy of the object store, or start a new cluster; see docs/operate/recovery.md"
+        "table `{table}` cannot be read at offset {wanted}, because {object} or an earlier segment is missing; restore it from a copy of the object store, or start a new cluster; see docs/operate/recovery.md"
     )]
     LostSegment {
         table: String,

@@ -93,7 +93,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
         && before.stop_offsets().is_none()
     {
         let advice = format!(
-            "keep it, move the source after `featuregrid sources stop {0}`, or correct it with `featuregrid apply --replace {0}`",
+            "to move the source, first run `featuregrid sources stop {0}`; to correct a mistake, run `featuregrid apply --replace {0}`",
             before.name
         );
         let was = quoted(&before.topic);
@@ -158,8 +158,10 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
     // An omitted `slack` is located at the name of the source, and its default depends on `allowed_lateness`.
     let is_slack_omitted = slack.at == draft.name.at;
     if is_lateness_raised && is_slack_omitted && slack.value != before.slack {
-        let message =
-            format!("`slack` would follow `allowed_lateness`, but cannot change; add `slack: {}`", before.slack);
+        let message = format!(
+            "`slack` cannot change, but its default depends on `allowed_lateness`; add `slack: {}`",
+            before.slack
+        );
         errors.add(lateness.at, message);
     } else {
         require_unchanged(before, slack.at, "slack", &before.slack, slack.value == before.slack, errors);

@@ -180,7 +180,7 @@ fn lateness_settings_can_only_grow() {
             "ts\n    allowed_lateness: 30s\n",
             "10:23 `allowed_lateness` is 1m in the running cluster and cannot be lowered, because its state depends on it; keep it, or read the topic again with `featuregrid apply --replace s`",
         ),
-        ("ts\n", "ts\n    allowed_lateness: 1h\n", "10:23 `slack` would follow `allowed_lateness`"),
+        ("ts\n", "ts\n    allowed_lateness: 1h\n", "10:23 `slack` cannot change, but its default depends on"),
         ("ts\n", "ts\n    slack: 6m\n", "10:12 `slack` is 5m in the running cluster"),
     ] {
         let got = mistakes(&text.replacen(from, to, 1), Some(&first));

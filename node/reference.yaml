@@ -18,14 +18,14 @@ node:
   # Range: paths of YAML files, one per line. Default: not set. Flag: --vars.
   vars: ~
 
-  # Treat the definitions as covering only one owner's objects. The files specify the owner. Starting the node then leaves other
-  # owners' objects unchanged.
+  # Apply only the objects that belong to one owner (team). The definition files specify the owner. Starting the node then leaves
+  # other owners' objects unchanged.
   # Range: true or false. Default: false. Flag: --only.
   only: false
 
-  # This node's data folder, which contains its caches. The folder also contains the log if Kafka is not used, the object store if
-  # store.url is not set, and the dead letters if kafka.dead_letters is not set. The folder is created if it is missing, and only
-  # one process can use it at a time. Required.
+  # This node's data folder, which contains its caches. If Kafka is not used, the folder also contains the log. Similarly, it
+  # contains the object store unless you set store.url, and the dead letters unless you set kafka.dead_letters. The folder is
+  # created if it is missing, and only one process can use it at a time. Required.
   # Range: path of a folder. Default: not set. Flag: --data.
   data: ~
 
@@ -34,14 +34,15 @@ node:
   # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 
-  # Number of shards: the actors that hold this node's ranges and work in parallel. Defaults to four per core, and never exceeds
-  # the number of ranges. The number of shards does not affect feature values, and may differ between nodes and across restarts.
+  # Number of shards, which are the workers that process this node's ranges in parallel. Defaults to four per core, and never
+  # exceeds the number of ranges. The number of shards does not affect feature values, and may differ between nodes and across
+  # restarts.
   # Range: 1 to 16384. Default: not set. Flag: --shards.
   shards: ~
 
   # Memory that the whole process may use. Defaults to the memory of the container or machine. Queues and caches are sized
-  # according to this limit. At 70 % of the limit, the node evicts more entities, and at 85 % it pauses ingest. Set a limit if the
-  # node shares a machine with other processes.
+  # according to this limit. At 70 % of the limit, the node evicts more entities to disk. At 85 %, it pauses ingest. Set a limit
+  # if the node shares a machine with other processes.
   # Range: a size of at least 256MiB, for example 16GiB. Unit: bytes, KiB, MiB or GiB. Default: not set. Flag: --memory-limit.
   memory_limit: ~
 
@@ -60,8 +61,8 @@ node:
   disk_budget: half
 
   # Retention of events in the local log of a node without Kafka, measured from each event's log timestamp. An event is always
-  # kept until snapshots, sinks and the event history have processed it. For a pushed table row, the retention period starts when
-  # the row is replaced or deleted.
+  # kept until snapshots, sinks and the event history have processed it. For a row that was pushed to a table, the retention
+  # period starts only when the row is replaced or deleted.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --log-keep.
   log_keep: forever
 
@@ -75,13 +76,14 @@ node:
   # Range: true or false. Default: false. Flag: --one-partition-after-the-other.
   one_partition_after_the_other: false
 
-  # Test a backup alongside production. The store must be a fresh copy. The node reads the topics, but writes nothing to Kafka or
-  # to any sink, and communicates only with other nodes in drill mode.
+  # Run in drill mode, which tests a backup while production keeps running. The node's object store must be a fresh copy that no
+  # production node has used. The node reads the topics, but writes nothing to Kafka or to any sink, and communicates only with
+  # other nodes in drill mode.
   # Range: true or false. Default: false. Flag: --drill.
   drill: false
 
   # Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, even if its address changes.
-  # Defaults to the host name and the port of gossip.listen.
+  # The default name combines the machine's host name with the port from gossip.listen.
   # Range: a name. Default: not set. Flag: --name.
   name: ~
 
@@ -94,8 +96,8 @@ node:
   weight: 1
 
 gossip:
-  # Address for traffic between nodes, UDP and TCP; `off` for a single node. All nodes in a cluster must use the same store.url,
-  # topics and gossip.keys.
+  # Address for UDP and TCP traffic between nodes. Use `off` for a single node. All nodes in a cluster must use the same
+  # store.url, topics and gossip.keys.
   # Range: HOST:PORT, or off. Default: off. Flag: --gossip.
   listen: off
 
@@ -104,14 +106,15 @@ gossip:
   # Range: a host name or an address. Default: not set. Flag: --advertise.
   advertise: ~
 
-  # Nodes to contact first; they provide the addresses of the other nodes. A DNS name that resolves to several nodes is enough,
-  # such as the name of a headless Kubernetes service.
+  # Nodes to contact first; they provide the addresses of the other nodes. You can give a single DNS name that resolves to several
+  # nodes, such as the name of a headless Kubernetes service.
   # Range: a comma-separated list of HOST:PORT. Default: not set. Flag: --seeds.
   seeds: ~
 
-  # Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used to decrypt. To rotate keys,
-  # set OLD,NEW on all nodes, then NEW,OLD, then NEW. Changes to a key file take effect without a restart. Keys are never printed.
-  # This setting has no flag, because other users of the machine can read a command line.
+  # Keys that encrypt traffic between nodes. The first key is used to encrypt, and all keys are used to decrypt. To rotate the
+  # key, change this setting on all nodes three times: first to `OLD,NEW`, then to `NEW,OLD`, and finally to `NEW`. Changes to a
+  # key file take effect without a restart. Keys are never printed. This setting has no flag, because command lines are visible to
+  # other users of the machine.
   # Range: a comma-separated list of 32-byte keys in base64, or file:PATH. Default: not set.
   keys: ~
 
@@ -120,13 +123,13 @@ gossip:
   # Range: true or false. Default: false. Flag: --insecure.
   insecure: false
 
-  # How quickly an unresponsive node is considered down: after 0.5 to 1 s with fast, or after 2 to 3 s with mid. Use mid for
+  # How quickly an unresponsive node is considered down: after 0.5 to 1 s with `fast`, or after 2 to 3 s with `mid`. Use `mid` for
   # machines or networks that often stall.
   # Range: fast or mid. Default: fast. Flag: --gossip-profile.
   profile: fast
 
-  # Number of nodes that hold each range: its owner and the replicas that can take over. The value must be the same on all nodes.
-  # If the cluster has fewer nodes than copies, every node holds all ranges.
+  # Replication factor: the number of nodes that hold each range, including its owner. The other nodes can take over if the owner
+  # fails. The value must be the same on all nodes. If the cluster has fewer nodes than this number, every node holds all ranges.
   # Range: 1 to 7. Default: 2. Flag: --copies.
   copies: 2
 
@@ -137,18 +140,19 @@ store:
   # Range: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///FOLDER. Default: not set. Flag: --store.
   url: ~
 
-  # Endpoint of an S3 server other than AWS. If it is not set, AWS_ENDPOINT_URL_S3 and AWS_ENDPOINT_URL apply.
+  # Endpoint of an S3-compatible server outside AWS. If no endpoint is set, the node checks the environment variables
+  # AWS_ENDPOINT_URL_S3 and AWS_ENDPOINT_URL.
   # Range: http://HOST:PORT or https://HOST:PORT. Default: not set. Flag: --store-endpoint.
   endpoint: ~
 
-  # Region of an S3 bucket. Defaults to AWS_REGION. If that variable is not set, the default is us-east-1 for a custom endpoint,
-  # and otherwise the region of the AWS profile or instance. There is no setting for credentials, which come from the environment,
-  # the profile (AWS_PROFILE), the pod's role (web identity) or the instance role, in this order.
+  # Region of an S3 bucket. Defaults to AWS_REGION. If that variable is not set, the node uses the region of the AWS profile or
+  # instance (or us-east-1, if a custom endpoint is set). There is no setting for credentials. The node looks for them in this
+  # order: the environment, the profile (AWS_PROFILE), the pod's role (web identity) and the instance role.
   # Range: name of a region. Default: not set. Flag: --store-region.
   region: ~
 
-  # Put the bucket name in the request path instead of in the host name. With auto, path-style requests are used if an endpoint is
-  # set.
+  # Put the bucket name in the request path instead of in the host name. With `auto`, path-style requests are used if an endpoint
+  # is set.
   # Range: auto, true or false. Default: auto. Flag: --store-path-style.
   path_style: auto
 
@@ -160,8 +164,8 @@ store:
   # Range: id, alias or ARN of a key. Default: not set. Flag: --store-kms-key.
   kms_key: ~
 
-  # Whether bucket requests, including requests for credentials, go through an HTTP proxy. With env, the node uses HTTPS_PROXY,
-  # HTTP_PROXY and NO_PROXY. List the cloud's metadata service in NO_PROXY.
+  # Whether bucket requests, including requests for credentials, go through an HTTP proxy. With `env`, the node uses HTTPS_PROXY,
+  # HTTP_PROXY and NO_PROXY. In that case, add your cloud's metadata service to NO_PROXY.
   # Range: off or env. Default: off. Flag: --store-proxy.
   proxy: off
 
@@ -170,8 +174,9 @@ store:
   # Range: 1s to 1h. Default: 60s. Flag: --snapshot-interval.
   snapshot_interval: 60s
 
-  # Age at which replaced snapshot parts are deleted. An erasure is not complete until these parts have been deleted. Nodes check
-  # for these parts and other old objects every 10 minutes. If store.garbage_age is shorter, they use it as the interval instead.
+  # Age at which obsolete snapshot parts (those that a newer snapshot has replaced) are deleted. An erasure is not complete until
+  # these parts have been deleted. The cleanup of these parts and other old objects runs every 10 minutes. If you set an age below
+  # 10 minutes, the cleanup runs at that interval instead.
   # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
   garbage_age: 1h
 
@@ -180,8 +185,9 @@ store:
   prices: us-east-1
 
 history:
-  # Interval at which new events are written to store.url as Parquet, for training sets that need events older than the topic's
-  # retention. To write these files, the node reads the topic a second time. If store.url is not set, nothing is written.
+  # Interval at which new events are written to store.url as Parquet files. This event history lets training sets use events that
+  # the topic no longer retains. To write the files, the node reads the topic a second time. If store.url is not set, nothing is
+  # written.
   # Range: 1s to 1h, or off. Default: 5m. Flag: --history-every.
   every: 5m
 
@@ -189,29 +195,30 @@ history:
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --history-keep.
   keep: forever
 
-  # How long to wait after a day ends before merging each partition's files for that day. During the merge, other tools can
-  # briefly see a row twice. Has no effect if history.every is off.
+  # How long to wait after a day ends before merging each partition's files for that day. During the merge, other tools that read
+  # the files may briefly see duplicate rows. Has no effect if history.every is off.
   # Range: 1h to 36500d, or off. Default: off. Flag: --history-compact-after.
   compact_after: off
 
 backfill:
-  # Records per second that this node reads for a backfill or an import. If it is not set, a backfill uses the CPU time left over
-  # from reads and live ingest.
+  # Maximum number of records per second that this node reads for a backfill or an import. If no limit is set, a backfill uses the
+  # CPU time left over from reads and live ingest.
   # Range: 1 to 1000000000. Default: not set. Flag: --backfill-rate.
   rate: ~
 
-  # Initial delay between repairs of a derived source. A repair replaces approximate lookups. The delay doubles, up to 6h, while
-  # new approximate lookups keep appearing. With off, the affected values stay flagged until you run `apply --refill`.
+  # Initial delay between repairs of a derived source. A repair is an automatic backfill that replaces approximate lookup results.
+  # If new approximate results keep appearing, the delay keeps doubling, up to 6h. With `off`, the affected values stay flagged
+  # until you run `apply --refill`.
   # Range: 1s to 6h, or off. Default: 1m. Flag: --backfill-repair.
   repair: 1m
 
-  # Average number of repairs that the cluster may run per day. Up to 8 unused repairs can accumulate. A long repair counts as one
-  # repair for every 15 minutes that it runs.
+  # Average number of repairs that the cluster may run per day. Any unused allowance carries over, up to a total of 8 repairs. A
+  # long repair counts as one repair for every 15 minutes that it runs.
   # Range: 1 to 1000000. Default: 4. Flag: --repairs-per-day.
   repairs_per_day: 4
 
 serve:
-  # Address of the gRPC API, which the command line also uses.
+  # Address of the gRPC API, which the command-line tools also use.
   # Range: HOST:PORT; port 0 selects a free port. Default: 127.0.0.1:7450. Flag: --listen.
   listen: 127.0.0.1:7450
 
@@ -220,13 +227,13 @@ serve:
   # Range: HOST:PORT, or off. Default: 127.0.0.1:6566. Flag: --feast.
   feast: 127.0.0.1:6566
 
-  # Accept events at POST /events/SOURCE on the port of serve.feast, including from Pub/Sub and Amazon Data Firehose. Without
-  # access control, anyone who can reach that port can then push.
+  # Accept events at POST /events/SOURCE, for example from Pub/Sub or Amazon Data Firehose. This endpoint uses the same port as
+  # serve.feast. Without access control, anyone who can reach that port can push events.
   # Range: true or false. Default: false. Flag: --http-events.
   http_events: false
 
-  # Address of /metrics for Prometheus and of the probes /livez and /readyz. If the address is already in use, the node behaves as
-  # described for serve.feast.
+  # Address that serves the Prometheus endpoint /metrics and the probes /livez and /readyz. If the address is already in use, the
+  # node behaves as described for serve.feast.
   # Range: HOST:PORT, or off. Default: 127.0.0.1:9464. Flag: --metrics.
   metrics: 127.0.0.1:9464
 
@@ -236,16 +243,17 @@ serve:
   max_reads: 4096
 
   # Allows the node to serve stale state if the brokers or a source are unavailable when it starts. The value is the maximum age
-  # of that state for reads that do not set `max_staleness`. While the brokers are unavailable, the node reports itself as ready
-  # as long as its state is within this limit.
+  # of that state. A read can override this limit with `max_staleness`. While the brokers are unavailable, the node reports itself
+  # as ready as long as its state is within this limit.
   # Range: 1s to 36500d, or off. Default: off. Flag: --outage-staleness.
   outage_staleness: off
 
 tls:
-  # Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual TLS for all connections
-  # between nodes and from gRPC clients. Command-line tools read the tls settings from FEATUREGRID_CONFIG or the environment. You
-  # can replace the files at any time, and new connections use the new files after a second. If access.file is not set, Feast's
-  # API and /metrics do not use TLS, and serve.feast is off unless you set it.
+  # Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual TLS, both between nodes
+  # and for gRPC clients. Command-line tools read the tls settings from the environment, or from the file that FEATUREGRID_CONFIG
+  # points to. You can replace the certificate and key files at any time. After one second, new connections use the new files.
+  # Feast's API and /metrics use TLS only if access.file is also set. With tls.ca but no access.file, Feast's API is therefore off
+  # by default. To turn it on, set serve.feast explicitly.
   # Range: path of a PEM file. Default: not set. Flag: --tls-ca.
   ca: ~
 
@@ -262,19 +270,20 @@ tls:
   # Range: a host name. Default: featuregrid. Flag: --tls-name.
   name: featuregrid
 
-  # Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. Nodes always present
-  # certificates to each other.
+  # Whether gRPC clients must present a certificate. With `optional`, a client can use an API token or a JWT instead. Nodes always
+  # present certificates to each other.
   # Range: required or optional (optional needs access.file). Default: required. Flag: --tls-clients.
   clients: required
 
 access:
-  # File with the issuers, API tokens and grants that control access to the client ports. The file is reloaded every second.
+  # File with the JWT issuers, API tokens and grants that control access to the client ports. The file is reloaded every second.
   # Without it, every caller has full access.
   # Range: path of a YAML file. Default: not set. Flag: --access.
   file: ~
 
-  # Destination of the audit log, which lists refused calls and any call that requires the define, operate or erase role. If the
-  # node cannot write the file, it refuses the calls that require these roles. You can rename the file at any time.
+  # Destination of the audit log. The audit log records all refused calls, and all calls that require the define, operate or erase
+  # role. If the node cannot write to the audit file, it refuses calls that require these roles. You can rotate the file at any
+  # time by renaming it.
   # Range: log, off, or the path of a file; needs access.file. Default: log. Flag: --access-audit.
   audit: log
 
@@ -282,8 +291,8 @@ access:
   # Range: true or false. Default: false. Flag: --access-insecure.
   insecure: false
 
-  # Folder that contains the files token and ca.crt, which the node uses to fetch the keys of an issuer that has `kubernetes:
-  # true`.
+  # Folder that contains the Kubernetes service account's `token` and `ca.crt` files. The node uses these files to fetch the keys
+  # for any JWT issuer that has `kubernetes: true`.
   # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount. Flag: --access-service-account.
   service_account: /var/run/secrets/kubernetes.io/serviceaccount
 
@@ -298,8 +307,9 @@ console:
   # Range: HOST:PORT, or off. Default: 127.0.0.1:7480. Flag: --console.
   listen: 127.0.0.1:7480
 
-  # Roles that the console may use. Without the operate role, the console shows no entity keys or records. With auto, the console
-  # has all three roles on a loopback address, and only the read role on any other address.
+  # Roles that the console may use. Without the operate role, the console shows no entity keys or records. With `auto`, the
+  # console has the read, define and operate roles if it listens on a loopback address. On any other address, it has only the read
+  # role.
   # Range: auto, or a comma-separated list of roles (read, define, operate). Default: auto. Flag: --console-roles.
   roles: auto
 
@@ -308,12 +318,12 @@ console:
   hosts: ~
 
 health:
-  # Rate at which a node samples the served rows of each view to monitor feature health.
+  # Sampling rate for feature health monitoring: how many of the served rows a node samples from each view.
   # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
   sample: 100/s
 
   # Which values to sample for feature health when an event is pushed: those from before the event, or those from after it. Choose
-  # the values that your models score.
+  # the values that your models use as inputs.
   # Range: before or after. Default: before. Flag: --health-push.
   push: before
 
@@ -332,8 +342,8 @@ health:
 
 schema_registry:
   # URL of a Confluent-compatible schema registry, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in
-  # /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first schema that the registry returns for an id is
-  # stored in the object store and never changes.
+  # /apis/ccompat/v7. All nodes of a cluster must use the same registry. The first time the registry returns a schema for an id,
+  # that schema is saved in the object store. The saved schema never changes.
   # Range: an http:// or https:// URL without a password. Default: not set. Flag: --schema-registry.
   url: ~
 
@@ -345,7 +355,8 @@ schema_registry:
   # Range: path of a file. Default: not set. Flag: --schema-registry-password-file.
   password_file: ~
 
-  # File with a bearer token, instead of a user and a password. It is read for each request, so you can replace it at any time.
+  # File with a bearer token, to use instead of a user name and password. The file is read for each request, so you can replace it
+  # at any time.
   # Range: path of a file. Default: not set. Flag: --schema-registry-token-file.
   token_file: ~
 
@@ -363,10 +374,10 @@ kafka:
   # Range: a comma-separated list of HOST:PORT. Default: not set. Flag: --brokers.
   brokers: ~
 
-  # librdkafka settings under their original names, for consumers and producers. Secrets are never printed. Values from the file,
-  # the environment and flags are merged setting by setting, so a password can come from FEATUREGRID_KAFKA__SETTINGS and the rest
-  # from the file. sasl.password and sasl.oauthbearer.client.secret may be given as file:PATH, in which case the file is reread
-  # every second.
+  # Settings for the node's Kafka consumers and producers, using librdkafka's names. Secrets are never printed. Settings from the
+  # configuration file, the environment and flags are merged. For example, a password can come from FEATUREGRID_KAFKA__SETTINGS
+  # while the other settings come from the configuration file. To read sasl.password or sasl.oauthbearer.client.secret from a
+  # separate file, use the value file:PATH. That file is reread every second.
   # Range: a map of NAME: VALUE (the value ~ removes a setting), or NAME=VALUE, one per line. Default: not set. Flag:
   # --kafka-setting.
   settings: ~
@@ -376,7 +387,7 @@ kafka:
   dead_letters: ~
 
   # Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools show the lag. No consumer
-  # joins the group, and the node does not read these offsets. With ACLs, the node needs READ on the group.
+  # joins the group, and the node does not read these offsets. If Kafka uses ACLs, the node needs READ permission on the group.
   # Range: auto (featuregrid-PROJECT), name of a group, or off. Default: auto. Flag: --kafka-group.
   group: auto
 

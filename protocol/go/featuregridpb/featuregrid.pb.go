@@ -431,8 +431,8 @@ func (x *KeyColumn) GetNulls() []uint32 {
 type GetFeaturesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The entities to read, all of the same type. Each requested view must either use that entity type or have no join
-	// keys. Set either `entities` or `keys`. If none of the views has join keys, you can leave both empty, and the reply
-	// contains one entity.
+	// keys. Set either `entities` or `keys`. If none of the views has join keys, you can leave both fields empty. The
+	// reply then contains one value per feature.
 	Entities []*EntityKey `protobuf:"bytes,1,rep,name=entities,proto3" json:"entities,omitempty"`
 	// Names of feature views. Set one of `views`, `service` and `features`.
 	Views []string `protobuf:"bytes,2,rep,name=views,proto3" json:"views,omitempty"`
@@ -440,36 +440,37 @@ type GetFeaturesRequest struct {
 	Service string `protobuf:"bytes,3,opt,name=service,proto3" json:"service,omitempty"`
 	// The evaluation time. Defaults to the node's current time.
 	AsOfMicros *int64 `protobuf:"varint,4,opt,name=as_of_micros,json=asOfMicros,proto3,oneof" json:"as_of_micros,omitempty"`
-	// Requires the state to have reached at least these offsets (read-your-writes). The node waits for such state until
-	// the call's deadline.
+	// The node waits until its state has reached this token's offsets, or until the call's deadline. To read your own
+	// writes, pass the token that a push returned.
 	AtLeast *Token `protobuf:"bytes,5,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
-	// Request values for on-demand features. Each name must be declared under `request` in one of the requested views. An
-	// omitted value defaults to the join key with the same name, or to null if there is no such key.
+	// The request values: inputs that on-demand features need, such as the amount of the payment being scored. Each name
+	// must be declared under `request` in one of the requested views. If you omit a value, the node uses the join key
+	// with the same name. If there is no such key, the value is null.
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// The maximum acceptable staleness of the state (see `staleness_micros`). State within this limit is served
-	// immediately, even while the node is catching up after startup. If the state is too stale, the call waits for
-	// fresher state until its deadline. If this field is absent, the node serves state of any age, but never state that
-	// is older than what it served before.
+	// immediately, even while the node is catching up after startup. If the state is too stale, the call waits until the
+	// state is fresh enough or the deadline expires. If this field is absent, staleness is not limited, but reads are
+	// monotonic: the node never serves older state than it served before.
 	MaxStalenessMicros *int64 `protobuf:"varint,7,opt,name=max_staleness_micros,json=maxStalenessMicros,proto3,oneof" json:"max_staleness_micros,omitempty"`
-	// The join keys by name, in columns of equal length. Each view uses only the columns that it needs, so the views can
-	// have different entity types. The reply treats each row as one entity. Older nodes that do not implement `Describe`
-	// ignore `keys` and `features`.
+	// The join key values, with one named column per join key. All columns must have the same length. Each view uses only
+	// the columns that it needs, so the views can have different entity types. The reply treats each row as one entity.
+	// Older nodes that do not implement `Describe` ignore `keys` and `features`.
 	Keys []*KeyColumn `protobuf:"bytes,8,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The features to read. Each entry is `VIEW:FEATURE`, or `VIEW` for all of a view's features.
 	Features []string `protobuf:"bytes,9,rep,name=features,proto3" json:"features,omitempty"`
-	// Return vectors in `FeatureColumn.vectors`. Otherwise, vectors are returned as lists in `mixed`, which are about
-	// three times as large.
+	// Return vectors in `FeatureColumn.vectors`. Otherwise, vectors are returned as lists in `mixed`, which takes about
+	// three times as much space.
 	PackedVectors bool `protobuf:"varint,10,opt,name=packed_vectors,json=packedVectors,proto3" json:"packed_vectors,omitempty"`
 	// Return the values in the reply's `packed` field instead of in `features`. Nodes of earlier releases ignore this
 	// option.
 	Packed bool `protobuf:"varint,11,opt,name=packed,proto3" json:"packed,omitempty"`
-	// The `layout` of an earlier packed reply whose `columns` the client has cached. If the layout is unchanged, the
-	// reply omits `columns`.
+	// If you have cached the `columns` of an earlier packed reply, set this field to that reply's `layout`. If the layout
+	// is unchanged, the reply omits `columns`.
 	KnownLayout uint64 `protobuf:"fixed64,12,opt,name=known_layout,json=knownLayout,proto3" json:"known_layout,omitempty"`
-	// Marks the read as a test or an inspection, which `Admin.GetUsage` does not report as usage.
+	// Marks the read as a test or an inspection. `Admin.GetUsage` does not report such reads.
 	IsProbe bool `protobuf:"varint,13,opt,name=is_probe,json=isProbe,proto3" json:"is_probe,omitempty"`
-	// An id of up to 128 bytes that identifies this call in the decision log of `service`. Do not hedge a call that has a
-	// decision id (that is, do not send a second copy to another node).
+	// An id of up to 128 bytes that identifies this call in the decision log, which records the values that were served
+	// for `service`. If you set this id, do not hedge the call by sending a second copy to another node.
 	DecisionId string `protobuf:"bytes,14,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
 	// The row number that the decision log assigns to this call's first row. Set this field if you split the rows of one
 	// decision across several calls.
@@ -622,7 +623,8 @@ func (x *GetFeaturesRequest) GetWithSpine() bool {
 	return false
 }
 
-// A single value, represented without loss. Used in columns whose values do not fit one of the packed types.
+// A single value, represented without loss. Used when a column's values do not fit a more compact message, such as
+// `Ints` or `Floats`.
 type Value struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -755,7 +757,7 @@ type Value_Decimal struct {
 }
 
 type Value_Float struct {
-	// A mean, rounded once to the nearest double, with ties to even.
+	// A floating-point number. A mean is rounded only once, to the nearest double (round half to even).
 	Float float64 `protobuf:"fixed64,3,opt,name=float,proto3,oneof"`
 }
 
@@ -1180,8 +1182,9 @@ func (x *Bools) GetValues() []bool {
 	return nil
 }
 
-// One request value for each entity of the call, in order. Each view that declares the name converts the values to its
-// declared type. The call fails if a value cannot be converted.
+// A named request value, with one item for each entity in the call, in the same order as the entities. Each view that
+// declares this name converts the items to the type that the view specifies. The call fails if an item cannot be
+// converted.
 type RequestColumn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name as it is declared in the view, without the `request.` prefix.
@@ -1394,9 +1397,9 @@ type FeatureColumn struct {
 	// Bit 2 (partial_coverage): the value includes only the events since a definition change.
 	// Bit 3: there is no value. See `statuses` for the reason, and ignore the item in `values`.
 	Flags []uint32 `protobuf:"varint,8,rep,packed,name=flags,proto3" json:"flags,omitempty"`
-	// The feature's type. Set in replies to a push, and in replies to a read that involves `keys`, a table, a joined view
-	// or timestamps. In these cases, the type is set even if no entity has a value. Timestamp values are returned in
-	// `ints`.
+	// The feature's type. The reply to a push always includes this field. The reply to a read includes it if the read
+	// involves `keys`, a table, a joined view or timestamps. In both cases, the type is set even if no entity has a
+	// value. Timestamp values are returned in `ints`.
 	Type          *DataType `protobuf:"bytes,11,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1584,8 +1587,8 @@ func (*FeatureColumn_Texts) isFeatureColumn_Values() {}
 func (*FeatureColumn_Vectors) isFeatureColumn_Values() {}
 
 // Metadata shared by all features of one view. Each list has one item per requested entity. For a joined view, the
-// reply contains one `ViewColumn` for the view itself and one for each of its joins. The joined view's own column has
-// an empty token, and reports the largest staleness of any of its joins.
+// reply contains one `ViewColumn` for the view itself and one for each of its joins. The joined view's own `ViewColumn`
+// has an empty token, and reports the highest staleness among the joins.
 type ViewColumn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	View  string                 `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
@@ -1593,13 +1596,13 @@ type ViewColumn struct {
 	EffectiveInstantsMicros []int64 `protobuf:"zigzag64,2,rep,packed,name=effective_instants_micros,json=effectiveInstantsMicros,proto3" json:"effective_instants_micros,omitempty"`
 	// The time of the entity's newest visible event in this view, or the minimum int64 value if there is no such event.
 	NewestEventsMicros []int64 `protobuf:"zigzag64,3,rep,packed,name=newest_events_micros,json=newestEventsMicros,proto3" json:"newest_events_micros,omitempty"`
-	// The ownership epoch of the entity's range.
+	// The epoch of the entity's range. The epoch increases each time the range changes owner.
 	Epochs []uint64 `protobuf:"varint,4,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
 	// The index of the entity's token in the response's `tokens`.
 	Tokens []uint32 `protobuf:"varint,5,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
-	// How far the values may lag behind the log: an upper bound on how long an event of the view's source has been in the
-	// log without being included. Measured by the node's clock, and set to the maximum int64 value if unknown. The list
-	// has one item per entity, or a single item that applies to all.
+	// How far the values may lag behind the log. For example, 80,000 means that all events appended to the view's source
+	// more than 80 ms ago are included. Staleness is measured by the node's clock. Unknown staleness is reported as the
+	// maximum int64 value. The list has one item per entity, or a single item that applies to all.
 	StalenessMicros []int64 `protobuf:"varint,6,rep,packed,name=staleness_micros,json=stalenessMicros,proto3" json:"staleness_micros,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1686,19 +1689,20 @@ type GetFeaturesResponse struct {
 	// The offsets of the state that was read. These offsets, the control index and the evaluation time are enough to
 	// reproduce the values bit for bit.
 	Tokens []*Token `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// The source names, indexed by source id (see `SourceDescription`). Set whenever `FeatureColumn.type` is set. The
-	// name is empty if the caller is not allowed to see the source.
+	// The source names, indexed by source id (see `SourceDescription`). Set whenever `FeatureColumn.type` is set. A name
+	// is empty if the caller is not allowed to see that source.
 	Sources []string `protobuf:"bytes,5,rep,name=sources,proto3" json:"sources,omitempty"`
 	// Replaces `features` if the request sets `packed`.
 	Packed *PackedFeatures `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
-	// One message for each deprecated object that the read uses. A client shows each message once.
+	// One message for each deprecated object that the read uses. Clients should show each message only once.
 	Deprecations []string `protobuf:"bytes,7,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
-	// The names of request values that the requested features need but that were not supplied. These values are treated
-	// as null. A client shows each name once.
+	// The names of any request values that the features need but the call did not supply. These values are treated as
+	// null. Clients should report each name only once.
 	MissingRequestValues []string `protobuf:"bytes,8,rep,name=missing_request_values,json=missingRequestValues,proto3" json:"missing_request_values,omitempty"`
-	// Set if the request sets `with_spine`. For each entity, a JSON object that a training set can use to reproduce the
-	// entity's values. The object contains the join keys, the request values, `as_of`, `control_index` and `tokens`. The
-	// entry is `null` if a join key or request value had different values in two views.
+	// Set if the request sets `with_spine`. Contains one JSON object per entity, with the join keys, the request values,
+	// `as_of`, `control_index` and `tokens`. To reproduce the entity's values, use the object as a row in the input table
+	// (spine) of a training set. The entry is `null` if two views received different values for the same join key or
+	// request value.
 	Spine         []string `protobuf:"bytes,9,rep,name=spine,proto3" json:"spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1797,8 +1801,9 @@ func (x *GetFeaturesResponse) GetSpine() []string {
 	return nil
 }
 
-// The values of a reply, packed into one buffer per type. Each buffer contains the features of that type in reply
-// order, with one item per entity for each feature. Numbers are little-endian, and a null is stored as zero.
+// The values of a reply, packed into one buffer per type. Each buffer stores its features one after another, in the
+// order in which the reply lists them. Each feature has one item per entity. Numbers are little-endian, and a null is
+// stored as zero.
 type PackedFeatures struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Entities uint32                 `protobuf:"varint,1,opt,name=entities,proto3" json:"entities,omitempty"`
@@ -1806,9 +1811,10 @@ type PackedFeatures struct {
 	Layout uint64 `protobuf:"fixed64,2,opt,name=layout,proto3" json:"layout,omitempty"`
 	// The `view`, `feature` and `type` of each feature. Empty if `layout` equals the request's `known_layout`.
 	Columns []*FeatureColumn `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"`
-	// One byte for each feature: its `Kind`.
+	// One byte per feature. The byte identifies the buffer that contains the feature's values. The enum `Kind` in the
+	// proto file defines the codes.
 	Kinds []byte `protobuf:"bytes,4,opt,name=kinds,proto3" json:"kinds,omitempty"`
-	// One byte for each feature: the scale of its decimals, or 0.
+	// One byte per feature: the number of decimal places for a decimal feature, and 0 for any other feature.
 	Scales []byte `protobuf:"bytes,5,opt,name=scales,proto3" json:"scales,omitempty"`
 	// Signed 64-bit integers.
 	Ints []byte `protobuf:"bytes,6,opt,name=ints,proto3" json:"ints,omitempty"`
@@ -1951,27 +1957,28 @@ type PushRequest struct {
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
-	// The record key, which determines the partition. Defaults to the join key of the oldest view that accepts the event.
-	// From format level 5, a source with an `event_id` has a different default: the join key of the source's oldest view,
-	// or the event id if that key is null. Set this field if your producers use a different key, so that duplicates of an
-	// event reach the same partition.
+	// The record key, which determines the partition. If your producers set their own record keys, use the same key here,
+	// so that duplicates of an event reach the same partition. By default, the node uses the event's join key in the
+	// oldest view that accepts the event. At format level 5 and above, the default is different for a source with an
+	// `event_id`. For such a source, the key comes from the oldest view that has join keys, even if that view filters out
+	// the event. If the event's join key is null, the node uses the event id instead.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.
 	Views []string `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`
 	// The name of the feature service to return.
 	Service string `protobuf:"bytes,5,opt,name=service,proto3" json:"service,omitempty"`
-	// Request values for the event's entity, used by the on-demand features in `before` and `after`. An omitted value
-	// defaults to the join key with the same name, then to the event's declared field with that name, and finally to
-	// null.
+	// Request values for the event's entity, used by the on-demand features in `before` and `after`. If you omit a value,
+	// the node looks for a join key with the same name, and then for a declared event field with that name. If neither
+	// exists, the value is null.
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// The record headers. Requires format level 2.
 	Headers []*Header `protobuf:"bytes,7,rep,name=headers,proto3" json:"headers,omitempty"`
 	// For a table: append a tombstone for `key` instead of a payload. A push to a table does not accept `views` and
 	// returns no token. To wait until the record is served, call `Tables.SyncTable`.
 	Delete bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
-	// Also return the requested views that do not accept the event, as if the source had `push_returns: all`. The join
-	// keys for these views are read from the event's fields. If the source has no field for one of these keys, the push
-	// is refused, and nothing is appended.
+	// Return all requested views, even those that do not accept the event (for example, because of a `where` filter). The
+	// join keys for these views are read from the event's fields. If the source has no field for one of these keys, the
+	// push is refused, and nothing is appended. This option has the same effect as `push_returns: all` on the source.
 	AllFeatures bool `protobuf:"varint,9,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	// As in `GetFeaturesRequest`.
 	DecisionId string `protobuf:"bytes,10,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
@@ -2142,9 +2149,9 @@ func (x *Header) GetValue() []byte {
 	return nil
 }
 
-// If the source uses `explode`, one record can contain several rows. The reply then describes the entity in the first
-// row that a view accepts or, with `all_features`, the entity in the record's first row. `before` is evaluated at the
-// time of the oldest row. `event_micros` and `after` refer to the newest row.
+// If the source uses `explode`, one record can contain several rows. The reply still describes only one entity, which
+// is taken from the first row that any view accepts. With `all_features`, the entity is taken from the record's first
+// row instead. `before` is evaluated at the time of the oldest row. `event_micros` and `after` refer to the newest row.
 type PushResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// `partition` and `offset` give the event's position in the log.
@@ -2164,11 +2171,11 @@ type PushResponse struct {
 	Late bool `protobuf:"varint,8,opt,name=late,proto3" json:"late,omitempty"`
 	// Deprecation messages for the source, as in `GetFeaturesResponse`.
 	Deprecations []string `protobuf:"bytes,9,rep,name=deprecations,proto3" json:"deprecations,omitempty"`
-	// The requested views that are missing from `before` and `after` because they do not accept the event. A client shows
-	// each name once.
+	// The requested views that are missing from `before` and `after` because they do not accept the event. Clients should
+	// report each name only once.
 	OmittedViews []string `protobuf:"bytes,10,rep,name=omitted_views,json=omittedViews,proto3" json:"omitted_views,omitempty"`
-	// Confirms that all requested views were returned, as specified by `PushRequest.all_features` or `push_returns: all`.
-	// Nodes of earlier releases ignore that request, and never set this field.
+	// Confirms that all requested views were returned, because `PushRequest.all_features` or `push_returns: all` was set.
+	// Nodes of earlier releases ignore `PushRequest.all_features`, and never set this field.
 	AllFeatures   bool `protobuf:"varint,11,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2677,8 +2684,8 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If the caller's rights are limited, the description contains only the objects that the caller is allowed to see.
-	// The source of a visible view may then have only an id and a name, and the views that a joined view reads may be
-	// missing.
+	// For example, the source of a visible view may be listed with only its id and name. Similarly, a joined view may be
+	// listed without the views that it reads.
 	Description *Description `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	// The version of the definitions. If a read returns a different control index, this description is outdated.
 	ControlIndex uint64 `protobuf:"varint,2,opt,name=control_index,json=controlIndex,proto3" json:"control_index,omitempty"`
@@ -2748,8 +2755,8 @@ func (x *DescribeResponse) GetAddresses() []string {
 	return nil
 }
 
-// A description of the definitions. `featuregrid validate -o json` prints this message for a definitions file, under
-// the key `description`.
+// The sources, views and other objects in the definitions. To get the same message for a definitions file, run
+// `featuregrid validate -o json`, and look under the key `description`.
 type Description struct {
 	state       protoimpl.MessageState   `protogen:"open.v1"`
 	Project     string                   `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
@@ -2845,7 +2852,7 @@ func (x *Description) GetSinks() []*NamedMetadata {
 }
 
 // The metadata that the definitions declare for an object or a feature. This message is absent if no metadata is
-// declared. Metadata can change without a change to the control index.
+// declared. Changing only the metadata does not change the control index.
 type Metadata struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Plain text.
@@ -2980,7 +2987,7 @@ func (x *NamedMetadata) GetMetadata() *Metadata {
 
 type SourceDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The source id. Tokens identify each partition of this source as (id x 2^20) + partition number.
+	// The source id. In a token, each partition of this source has the key (id x 2^20) + partition number.
 	Id   uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The fields that are read from records. Computed fields are omitted.
@@ -2993,10 +3000,11 @@ type SourceDescription struct {
 	Metadata *Metadata `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// For a derived source, the name of the parent source that supplies its events.
 	Parent string `protobuf:"bytes,8,opt,name=parent,proto3" json:"parent,omitempty"`
-	// The lookups of a derived source, once that source is in effect. Each lookup result that the source uses appears in
-	// `fields` as LOOKUP.RESULT.
+	// For a derived source, its lookups. The lookups are listed only after the source has taken effect. Each lookup
+	// result that the source uses appears in `fields` as LOOKUP.RESULT.
 	Lookups []*LookupDescription `protobuf:"bytes,9,rep,name=lookups,proto3" json:"lookups,omitempty"`
-	// For a change data capture (CDC) source, the fields that identify the row that each record replaces.
+	// For a change data capture (CDC) source, the fields that identify a database row. Each record replaces the row with
+	// the same key.
 	RowKey []string `protobuf:"bytes,10,rep,name=row_key,json=rowKey,proto3" json:"row_key,omitempty"`
 	// Whether the source has `push_returns: all`.
 	PushReturnsAll bool `protobuf:"varint,11,opt,name=push_returns_all,json=pushReturnsAll,proto3" json:"push_returns_all,omitempty"`
@@ -3170,8 +3178,8 @@ type SourceField struct {
 	// The field's path in the payload, outermost name first. List indexes are written as digits. Empty if the field is
 	// not read from the payload.
 	Path []string `protobuf:"bytes,2,rep,name=path,proto3" json:"path,omitempty"`
-	// Whether the field declares a unit, zone, pattern or encoding. If so, clients must send the field's values
-	// unchanged.
+	// Whether the field declares a unit, zone, pattern or encoding. If so, clients must send the field's values as they
+	// are, without converting them first.
 	HasFormat     bool `protobuf:"varint,3,opt,name=has_format,json=hasFormat,proto3" json:"has_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3421,8 +3429,8 @@ type JoinDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	View  string                 `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	// The name of this join's `ViewColumn` in a reply: the name of the view, or `JOINED_VIEW.JOIN` if the join has a
-	// `key`.
+	// The name of this join's `ViewColumn` in a reply. This is normally the same as `view`. If the join has a `key`, the
+	// name is `JOINED_VIEW.JOIN` instead.
 	Read          string `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3483,8 +3491,8 @@ type TypedName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Type  *DataType              `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// If this is a field of a sequence, or of a list of records in a request, the name of that sequence or list.
-	// Otherwise empty.
+	// The name of the sequence that this field belongs to. For a request value, the name of the list of records that the
+	// field belongs to. Empty if the field is not part of a sequence or list.
 	Sequence      string    `protobuf:"bytes,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Metadata      *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3648,7 +3656,8 @@ func (*GetIdentityRequest) Descriptor() ([]byte, []int) {
 
 type GetIdentityResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`; `anonymous` if the port needs no credential.
+	// The caller's identity: `token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`. If the port does not require
+	// credentials, the identity is `anonymous`.
 	Identity string `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The caller's roles. The possible roles are read, push, define, operate and erase.
 	Roles []string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`

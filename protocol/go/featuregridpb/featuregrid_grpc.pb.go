@@ -32,7 +32,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// The service that clients use to read features, push events, and look up the names and types in the definitions.
+// The service that clients use to read features, push events, and look up the names and types that the definitions
+// declare.
 type FeatureGridClient interface {
 	// Returns the feature values of one or more entities at one evaluation time.
 	GetFeatures(ctx context.Context, in *GetFeaturesRequest, opts ...grpc.CallOption) (*GetFeaturesResponse, error)
@@ -42,7 +43,7 @@ type FeatureGridClient interface {
 	// Appends the valid events of a batch in order, and waits until reads include them. If the call returns an error, the
 	// error applies to the whole batch.
 	PushMany(ctx context.Context, in *PushManyRequest, opts ...grpc.CallOption) (*PushManyResponse, error)
-	// Returns the names and types of the active definitions, and the addresses of the nodes.
+	// Returns the names and types that the active definitions declare. Also returns the addresses of the nodes.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeResponse, error)
 	// Returns the caller's identity and roles, as seen by this node.
 	GetIdentity(ctx context.Context, in *GetIdentityRequest, opts ...grpc.CallOption) (*GetIdentityResponse, error)
@@ -110,7 +111,8 @@ func (c *featureGridClient) GetIdentity(ctx context.Context, in *GetIdentityRequ
 // All implementations must embed UnimplementedFeatureGridServer
 // for forward compatibility.
 //
-// The service that clients use to read features, push events, and look up the names and types in the definitions.
+// The service that clients use to read features, push events, and look up the names and types that the definitions
+// declare.
 type FeatureGridServer interface {
 	// Returns the feature values of one or more entities at one evaluation time.
 	GetFeatures(context.Context, *GetFeaturesRequest) (*GetFeaturesResponse, error)
@@ -120,7 +122,7 @@ type FeatureGridServer interface {
 	// Appends the valid events of a batch in order, and waits until reads include them. If the call returns an error, the
 	// error applies to the whole batch.
 	PushMany(context.Context, *PushManyRequest) (*PushManyResponse, error)
-	// Returns the names and types of the active definitions, and the addresses of the nodes.
+	// Returns the names and types that the active definitions declare. Also returns the addresses of the nodes.
 	Describe(context.Context, *DescribeRequest) (*DescribeResponse, error)
 	// Returns the caller's identity and roles, as seen by this node.
 	GetIdentity(context.Context, *GetIdentityRequest) (*GetIdentityResponse, error)

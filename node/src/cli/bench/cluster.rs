@@ -24,7 +24,7 @@ pub(in crate::cli) struct ClusterBenchArguments {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Cluster sizes to measure with production settings, comma-separated. These runs use the event history, 256
-    /// ranges, 24 partitions and 1 % late events.
+    /// ranges, 24 partitions and 1% late events.
     #[arg(long, value_delimiter = ',', default_value = "3", value_parser = clap::value_parser!(u8).range(1..=32))]
     nodes: Vec<u8>,
     /// Number of events to send at full speed in each run that --nodes specifies [default: 20 * --rate * --seconds].

@@ -109,8 +109,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Size,
         default: None,
         meaning: "Memory that the whole process may use. Defaults to the memory of the container or machine. Queues \
-            and caches are sized according to this limit. At 70 % of the limit, the node evicts more entities to disk. \
-            At 85 %, it pauses ingest. Set a limit if the node shares a machine with other processes.",
+            and caches are sized according to this limit. At 70% of the limit, the node evicts more entities to disk. \
+            At 85%, it pauses ingest. Set a limit if the node shares a machine with other processes.",
         range: "a size of at least 256MiB, for example 16GiB",
         flag: Some(SettingFlag {
             name: "--memory-limit",
@@ -123,7 +123,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.memory_budget",
         kind: SettingKind::Budget,
         default: Some("half"),
-        meaning: "Limit for entity state in memory. At 75 % of the limit, the least recently used entities are evicted \
+        meaning: "Limit for entity state in memory. At 75% of the limit, the least recently used entities are evicted \
             to disk (see node.disk_budget). An evicted entity is reloaded when a record or a read needs it. When the \
             limit is reached, the node stops consuming events until there is room, but still answers reads.",
         range: "`half` (of node.memory_limit), or a size of at least 1 byte, for example 8GiB",

@@ -21,12 +21,19 @@ DEFINITIONS = "protocol/src/definition/schema.json"
 PACKAGE = "protocol/python"
 CLIENT_PROTOS = ("featuregrid", "admin", "status", "explain", "health", "sinks", "sources", "tables", "activity")
 PROTO_FILES = [*(f"featuregrid/v1/{name}.proto" for name in CLIENT_PROTOS), "featuregrid/peer/v1/peer.proto"]
+# The anchors that renamed headings had in released manuals.
+FORMER_ANCHORS = {
+    "kafka": "topic-of-a-source",
+    "derived_field": "field-of-a-derived-source",
+    "table_files": "files-of-a-table",
+    "sink_model": "model-of-a-sink",
+}
 # The maps of the schema in the order of the page, with their headings.
 HEADINGS = {
     "file": "File",
     "entity": "Entity",
     "source": "Source",
-    "kafka": "Topic of a source",
+    "kafka": "Source topic",
     "csv": "CSV format",
     "avro": "Avro format",
     "protobuf": "Protobuf format",
@@ -36,7 +43,7 @@ HEADINGS = {
     "event_id": "Event id",
     "derived_source": "Derived source",
     "lookup": "Lookup",
-    "derived_field": "Field of a derived source",
+    "derived_field": "Derived source field",
     "view": "Feature view",
     "feature": "Feature",
     "derived": "Derived feature",
@@ -48,12 +55,12 @@ HEADINGS = {
     "session": "Session window",
     "last": "Last events",
     "table": "Table",
-    "table_files": "Files of a table",
+    "table_files": "Table files",
     "joined_view": "Joined view",
     "join": "Join",
     "service": "Feature service",
     "sink": "Sink",
-    "sink_model": "Model of a sink",
+    "sink_model": "Sink model",
     "sink_kafka": "Kafka destination",
     "sink_http": "HTTP destination",
     "sink_redis": "Redis destination",
@@ -138,6 +145,19 @@ def referenced(schema: Schema) -> str:
     return str(schema.get("$ref", "")).rpartition("/")[2]
 
 
+def plural(value: str) -> str:
+    """The plural of one of the forms that `values` returns. Literal values stay as they are."""
+    if value.startswith("a "):
+        return value.removeprefix("a ").replace(" of ", "s of ", 1)
+    if value.startswith("["):
+        return f"{value} objects" if "](#" in value else value.replace("](", "s](")
+    return {"text": "strings", "number": "numbers", "boolean": "booleans", "null": "nulls"}.get(value, value)
+
+
+def alternatives(forms: Sequence[str]) -> str:
+    return " or ".join(filter(None, [", ".join(forms[:-1]), forms[-1]]))
+
+
 def values(schema: Schema, named: Schema) -> list[str]:
     """The forms that the value of a key can have."""
     if shared := re.fullmatch(r"#/\$defs/(\w+)/properties/(\w+)", schema.get("$ref", "")):
@@ -156,7 +176,7 @@ def values(schema: Schema, named: Schema) -> list[str]:
         return [f"`{key}:` {' or '.join(values(inner, named))}" for key, inner in schema["properties"].items()]
     for container, inner in (("list", schema.get("items")), ("map", schema.get("additionalProperties"))):
         if inner:
-            return [f"{container} of {' or '.join(values(inner, named))}"]
+            return [f"a {container} of {alternatives([plural(value) for value in values(inner, named)])}"]
     if "minimum" in schema:
         return [f"{schema['minimum']} to {schema['maximum']}"]
     types = schema.get("type", "any")
@@ -171,13 +191,17 @@ def definition_keys() -> Iterator[str]:
     yield prose(f"""This page lists every key of the [definitions file](definitions.md). Editors can check a file against the
         same [JSON schema](../../{DEFINITIONS}).""")
     for name, heading in HEADINGS.items():
+        if name in FORMER_ANCHORS:
+            yield f'<a id="{FORMER_ANCHORS[name]}"></a>'
         yield f"## {heading}"
         yield prose(named[name].get("description", ""))
         rows = []
         for key, schema in named[name]["properties"].items():
             required = " (required)" if key in named[name].get("required", []) else ""
             meaning = schema.get("description") or named.get(referenced(schema), {}).get("description", "")
-            rows.append([f"`{key}`{required}", ", ".join(values(schema, named)), meaning])
+            forms = values(schema, named)
+            separator = "; or " if any(form.startswith("a ") for form in forms) else ", "
+            rows.append([f"`{key}`{required}", separator.join(forms), meaning])
         yield table(["key", "value", "meaning"], rows)
 
 

@@ -184,7 +184,7 @@ const BASIC: [FunctionSpec; 36] = {
                 ValueType::Int,
                 CallLowering::Convert,
                 "rounds to `digits` decimal places, with ties rounded to even; if the argument is a division, such as \
-                 `a / b`, the exact quotient is rounded",
+                 `a / b`, the quotient is computed exactly and rounded only once",
             )
         },
         plain("float", &[NumberOrText], ValueType::Float, CallLowering::Convert, "nearest float").alias("double"),
@@ -238,14 +238,14 @@ const BASIC: [FunctionSpec; 36] = {
             &[Text, Text],
             ValueType::Bool,
             Plain(&ExpressionFunction::Contains),
-            "whether the first text contains the second",
+            "whether the first argument contains the second",
         ),
         plain(
             "starts_with",
             &[Text, Text],
             ValueType::Bool,
             Plain(&ExpressionFunction::StartsWith),
-            "whether the first text begins with the second",
+            "whether the first argument begins with the second",
         )
         .alias("startsWith"),
         plain(
@@ -253,7 +253,7 @@ const BASIC: [FunctionSpec; 36] = {
             &[Text, Text],
             ValueType::Bool,
             Plain(&ExpressionFunction::EndsWith),
-            "whether the first text ends with the second",
+            "whether the first argument ends with the second",
         )
         .alias("endsWith"),
         plain(

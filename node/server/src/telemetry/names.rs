@@ -29,7 +29,7 @@ pub const FIELDS_BAD: MetricDescriptor = counter(
     "featuregrid_fields_bad_total",
     &["source", "field"],
     "Records with a bad value in a field that the definitions use. A value is bad if it has the wrong type, is out of \
-     range, or loses digits because the field has no declared type",
+     range, or loses precision because the field has no declared type",
 );
 /// Numbers that lost digits.
 pub const FIELDS_ROUNDED: MetricDescriptor = counter(
@@ -67,7 +67,7 @@ pub const DEAD_LETTER_ENTRIES: MetricDescriptor = counter(
 pub const VIEW_ROWS: MetricDescriptor = counter(
     "featuregrid_view_rows_total",
     &["view", "outcome"],
-    "Rows of a view by outcome: applied, duplicate or rejected",
+    "Rows processed by a view, by outcome: applied, duplicate or rejected",
 );
 pub const VIEW_CPU: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -89,11 +89,11 @@ pub const EVENT_TO_FEATURE: MetricDescriptor = seconds(
 pub const STAGE: MetricDescriptor = seconds(
     "featuregrid_stage_seconds",
     &["stage"],
-    "Time that one batch spends in a stage. The ingest stages are queue (waiting in the log to be polled), decode, \
-     route (sending the rows to the shards), fold (applying the rows in one shard) and visible (the time from sending \
-     the rows until reads include them). The other stages are read (answering a read in the shards), snapshot (one \
-     step of writing a snapshot, or of switching to a backfill's results) and activate (loading evicted entities from \
-     disk)",
+    "Time that one batch spends in a stage. The ingest stages are `queue` (waiting in the log to be polled), `decode`, \
+     `route` (sending the rows to the shards), `fold` (applying the rows in one shard) and `visible` (from sending the \
+     rows until reads include them). The other stages are `read` (answering a read in the shards), `snapshot` (one \
+     step of writing a snapshot, or of switching to a backfill's results) and `activate` (loading evicted entities \
+     from disk)",
 );
 /// Reads.
 pub const READ: MetricDescriptor = seconds(
@@ -157,13 +157,17 @@ pub const CONSUMER_LAG: MetricDescriptor = gauge(
     "Number of offsets between the next record to apply and the end of the partition",
 );
 /// Halted partitions.
-pub const PARTITIONS_HALTED: MetricDescriptor =
-    gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` show the reason");
+pub const PARTITIONS_HALTED: MetricDescriptor = gauge(
+    "featuregrid_partitions_halted",
+    &[],
+    "Halted partitions; the node's log output and `featuregrid status` show the reason",
+);
 pub const SCHEMAS: MetricDescriptor = gauge(
     "featuregrid_schemas",
     &["state"],
-    "Stored schema ids that the node has seen, by state: known, unknown (records with such an id become dead letters) \
-     or conflict (the registry's schema differs from the stored one)",
+    "Schema ids in the object store that the node has seen, by state: known, unknown (the registry had no schema for \
+     the id, so records that use it become dead letters) or conflict (the registry's schema differs from the stored \
+     one)",
 );
 pub const OBSTACLE: MetricDescriptor = gauge(
     "featuregrid_obstacle",
@@ -173,8 +177,8 @@ pub const OBSTACLE: MetricDescriptor = gauge(
 pub const TASK_FAILURES: MetricDescriptor = counter(
     "featuregrid_task_failures_total",
     &["task"],
-    "Panics and errors in background tasks. Each failure either restarts the task or stops the node; the log shows the \
-     reason",
+    "Panics and errors in background tasks. Each failure either restarts the task or stops the node; the node's log \
+     output shows the reason",
 );
 /// Paused ingest.
 pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
@@ -253,7 +257,7 @@ pub const PARTITIONS: MetricDescriptor = gauge(
 pub const RANGES: MetricDescriptor = gauge(
     "featuregrid_ranges",
     &["state"],
-    "Key ranges of this node by state: owned, held (all replicas that serve reads, including the owned ranges) or \
+    "Key ranges on this node, by state: owned, held (all replicas that serve reads, including the owned ranges) or \
      coming (replicas that are being restored or are catching up)",
 );
 /// Ownership changes.
@@ -270,8 +274,8 @@ pub const EFFECTS_REFUSED: MetricDescriptor = counter(
 pub const FEED_EVENTS: MetricDescriptor = counter(
     "featuregrid_feed_events_total",
     &["kind"],
-    "Events in the replication feed, which forwards rows between nodes. Examples are frames sent, gaps, nacks, log \
-     replays, new replicas joining, and mismatches with a log reader",
+    "Activity in the replication feed, which forwards rows between nodes. The kinds of activity include frames sent, \
+     gaps, nacks, log replays, new replicas joining, and mismatches with a log reader",
 );
 /// Pause during a transfer.
 pub const MOVE_PAUSE: MetricDescriptor = MetricDescriptor {
@@ -311,8 +315,8 @@ pub const SCANNED_EVICTED: MetricDescriptor = counter(
 pub const MERGED_TILES: MetricDescriptor = counter(
     "featuregrid_merged_tiles_total",
     &[],
-    "Closed tiles that reads had to merge because the merged result was not cached. Only tiles that contain sketches \
-     or lists are counted",
+    "Closed tiles that had to be merged during a read because the merged result was not cached. Only tiles that \
+     contain sketches or lists are counted",
 );
 pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
     "featuregrid_retractions_unmatched_total",
@@ -471,7 +475,8 @@ pub const CLOCK_OFFSET: MetricDescriptor = MetricDescriptor {
     ..gauge(
         "featuregrid_clock_offset_seconds",
         &[],
-        "How far the node's clock is ahead of the object store's, to the second. 0 if the store is a folder",
+        "How far the node's clock is ahead of the object store's clock, with a precision of one second. 0 if the store \
+         is a folder",
     )
 };
 /// Accounting.
@@ -494,7 +499,7 @@ pub const BUILD_INFO: MetricDescriptor = MetricDescriptor {
 pub const SINK_RECORDS: MetricDescriptor = counter(
     "featuregrid_sink_records_total",
     &["sink", "outcome"],
-    "Records of a sink by outcome: sent, filtered, dead or skipped",
+    "Records processed by a sink, by outcome: sent, filtered, dead or skipped",
 );
 pub const SINK_LAG: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -566,7 +571,7 @@ pub const DERIVED_MARKED_LOOKUPS: MetricDescriptor = gauge(
 pub const DERIVED_NEEDS_REPAIR: MetricDescriptor = gauge(
     "featuregrid_derived_needs_repair",
     &["source"],
-    "1 while a derived source has approximate lookups that no repair has replaced",
+    "1 while a derived source has approximate lookups that have not been repaired yet",
 );
 pub const DERIVED_LAG: MetricDescriptor = gauge(
     "featuregrid_derived_lag_seconds",
@@ -638,8 +643,8 @@ pub const ACCESS_LIMITED: MetricDescriptor = counter(
 pub const ACCESS_KEYS_AGE: MetricDescriptor = gauge(
     "featuregrid_access_keys_age_seconds",
     &["issuer"],
-    "Time since an issuer's keys were fetched, or infinity if the node has no keys. Keys are fetched every 5 minutes, \
-     and remain in use for 24 hours",
+    "Time since an issuer's keys were fetched, or infinity if the node has no keys. Keys are fetched every 5 minutes. \
+     If the issuer is unreachable, the cached keys remain in use for 24 hours",
 );
 pub const ACCESS_FILE_VALID: MetricDescriptor = gauge(
     "featuregrid_access_file_valid",

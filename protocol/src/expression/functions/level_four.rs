@@ -89,8 +89,8 @@ pub(super) const TEXTS: [FunctionSpec; 4] = [
         &[Text; 2],
         ReturnType::List,
         OfList(ListFunction::Split),
-        "splits the text at each occurrence of the second argument; invalid if the text exceeds 4 KiB; a feature that \
-         returns a list is also limited to 256 parts, beyond which the result is invalid",
+        "splits the text at each occurrence of the second argument; invalid if the text exceeds 4 KiB; in a feature \
+         that returns a list, also invalid if the text splits into more than 256 parts",
     ),
 ];
 
@@ -102,7 +102,7 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::Exists),
         "whether the condition is true for at least one item `x`",
     )
-    .null("if the condition is null for an item, the result is null, unless the condition is true for another item"),
+    .null("null if the condition is null for at least one item and true for none"),
     spec(
         "all",
         &[List, Variable, Condition],
@@ -110,7 +110,7 @@ pub(super) const LISTS: [FunctionSpec; 9] = [
         OfList(ListFunction::All),
         "whether the condition is true for every item `x`",
     )
-    .null("if the condition is null for an item, the result is null, unless the condition is false for another item"),
+    .null("null if the condition is null for at least one item and false for none"),
     spec(
         "filter",
         &[List, Variable, Condition],

@@ -123,7 +123,7 @@ enum CliCommand {
     /// Each case in a `*.test.yaml` file lists events, and reads with their expected values. Each mismatch is printed
     /// with its line and the events that produced it. Exit code 0 only if there are cases and all of them pass.
     Test(test::TestArguments),
-    /// Print the JSON schema of definitions files, for editors.
+    /// Print the JSON schema for definitions files, for use in an editor.
     Schema,
     /// Print the reference page for operators and windows, or test every combination of the two on a node.
     Ops(ops::OpsArguments),
@@ -181,7 +181,7 @@ enum CliCommand {
     ///
     /// `-o` names the file that is written. For a result in JSON on stdout use `--report json`.
     TrainingSet(training_set::TrainingSetArguments),
-    /// Show a node's ingest progress, its state, and counters that account for every record.
+    /// Show a node's ingest progress, its state, and counters that track what happened to each record.
     ///
     /// Exit code 0 only if the accounting balances, no partition is halted and no source is stopped.
     Status(status::StatusArguments),
@@ -232,7 +232,7 @@ enum CliCommand {
     /// Without a subcommand: source, state and lag of each table, and why its loader is waiting or refuses to load.
     /// Sources with `row_key` and derived sources have loaders too, and are listed.
     Tables(tables::TablesArguments),
-    /// Remove a person's data: the entities that the given keys identify, and all stored records for those keys.
+    /// Remove a person's data: all entities and stored records for the given keys.
     ///
     /// Exit code 0 when no read returns the keys. Their records are then removed from the store and the nodes in the
     /// background. Later events start new entities. The keys are also removed from Redis sinks, but topics and source

@@ -44,7 +44,7 @@ pub enum SimSubcommand {
     List,
     /// Run a scenario, or all of them in turn, over a range of seeds.
     Run(seeds::SeedRunArguments),
-    /// Run one plan again: a saved file, or a scenario and a seed.
+    /// Rerun a plan, either from a saved file or from a scenario and a seed.
     Replay(replay::PlanReplayArguments),
     /// Minimize a failing plan: remove unnecessary faults, and shorten the remaining faults and the run.
     Shrink(shrink::ShrinkArguments),
@@ -60,9 +60,9 @@ pub enum SimSubcommand {
         #[arg(long)]
         check: Option<PathBuf>,
     },
-    /// Check that each known bug is detected by its scenario, or that random seeds detect one given bug.
+    /// Check that each known bug is detected by its scenario. With NAME, check that random seeds detect that bug.
     Plants {
-        /// Name of one known bug.
+        /// Name of the known bug to check.
         name: Option<String>,
         /// Over which seeds.
         #[command(flatten)]

@@ -50,8 +50,8 @@ pub(super) struct ChangeArguments {
     /// Recompute the lookups of these derived sources (comma-separated) for all past events.
     #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
     refill: Vec<String>,
-    /// Continue even if event history files are missing, or if a fully covered feature would be left with only partial
-    /// coverage.
+    /// Continue even if event history files are missing, or if a feature that now has all the events for its window
+    /// would lose some of them (partial coverage).
     #[arg(long)]
     allow_gap: bool,
     /// Event sources to remove, comma-separated. You must also delete these sources and their views from the

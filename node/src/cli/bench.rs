@@ -40,7 +40,7 @@ pub(super) enum BenchCommand {
     /// A quiet key has one event a day, a busy key 960. Each cost is compared with that of a sum. The exit code is 1 if
     /// a value differs from the reference implementation.
     Operators(operators::OperatorsBenchArguments),
-    /// Measure a node whose entities do not fit in memory.
+    /// Benchmark a node whose entities do not fit in memory.
     ///
     /// Measures the CPU time per event, the latency of reads and the resident memory, with Zipf-distributed keys,
     /// snapshots and a restart. Needs about 400 bytes for each entity in the temporary folder. The exit code is 1 if a
@@ -112,12 +112,12 @@ pub(super) enum BenchCommand {
     ///
     /// Reads run on an idle node and during ingest at half the maximum rate, and are compared with Redis MGET.
     Read(read::ReadBenchArguments),
-    /// Measure the cost of snapshots and the recovery time.
+    /// Measure recovery time and the cost of snapshots.
     ///
     /// Measures ingest and reads with and without snapshots, object store requests and bytes, and how soon a node with
     /// an empty --data folder serves again.
     Durable(durable::DurableBenchArguments),
-    /// Measure clusters of one, two and three nodes.
+    /// Benchmark clusters of one, two and three nodes.
     ///
     /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected
     /// and replaced. Clusters with production settings then report their CPU time by thread, idle and per event.

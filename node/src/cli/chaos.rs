@@ -75,7 +75,7 @@ pub(super) struct ChaosArguments {
     /// Number of ranges, a power of two [default: the value in the --config file, otherwise 64].
     #[arg(long, value_parser = parse_ranges)]
     ranges: Option<u32>,
-    /// Number of partitions of each source.
+    /// Number of partitions per source.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     partitions: u32,
     /// Faults in each round, comma-separated [default: all].

@@ -41,7 +41,7 @@ If a command's table lists `-o`, you can use `-o json` to print the result as JS
 `init` and `training-set`, `-o` specifies the file to write, so use `--report json` to print the summary as JSON. For
 `ops`, `-o` applies only to `--verify`.
 
-The following table applies to every command:
+Every command accepts the following flag:
 
 ",
     );
@@ -84,9 +84,9 @@ fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Comman
     if !shared.is_empty() {
         let serve = format!("[{SERVE}](#{SERVE})");
         let names = match shared.len() == serve_flags.len() {
-            true => format!("all flags of {serve}"),
+            true => format!("all {serve} flags"),
             false => {
-                format!("these flags of {serve}: {}", shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "))
+                format!("these {serve} flags: {}", shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "))
             }
         };
         let _ = writeln!(page, "\nThis command also accepts {names}.");

@@ -18,7 +18,7 @@ pub(super) enum ConfigCommand {
     /// The reference is a configuration file with every setting, its meaning, range and default. With --effective,
     /// takes the flags of `featuregrid serve`; exit code 0 only if they are valid.
     Show(Box<ConfigShowArguments>),
-    /// Print the JSON schema of configuration files, for editors.
+    /// Print the JSON schema for configuration files, for use in an editor.
     Schema,
 }
 

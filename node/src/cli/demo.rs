@@ -56,7 +56,7 @@ pub(super) struct DemoArguments {
     /// Needs Kafka and a build with `--features plants`.
     #[arg(long, value_name = "N", requires_all = ["verify", "brokers", "data"], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: Option<u32>,
-    /// Run a cluster of this many nodes, and send it events and read requests. Use --for to set the duration.
+    /// Run a cluster of this many nodes under a load of events and reads. Use --for to set the duration.
     ///
     /// Needs Kafka.
     #[arg(long, value_name = "N", requires = "brokers", conflicts_with_all = ["kills", "events"], value_parser = clap::value_parser!(u16).range(2..=9))]

@@ -45,7 +45,7 @@ pub(super) struct NotationArguments {
     /// command also has a CSV file or a spine with such times.
     #[arg(long, value_parser = known_zone)]
     zone: Option<String>,
-    /// Decimal mark of the numbers in CSV files [default: detected per column].
+    /// Decimal separator used in CSV files [default: detected per column].
     #[arg(long, value_enum)]
     decimal_mark: Option<DecimalMark>,
     /// Order of day and month in CSV dates such as 3/5/2026 [default: detected per column].

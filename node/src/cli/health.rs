@@ -55,7 +55,7 @@ enum HealthCommand {
         /// Use only the features of this view; may be repeated.
         #[arg(long = "view", value_name = "VIEW")]
         views: Vec<String>,
-        /// Decimal mark of a CSV file, if its numbers are ambiguous.
+        /// Decimal separator to assume if the numbers in a CSV file are ambiguous.
         #[arg(long, value_enum)]
         decimal_mark: Option<DecimalMark>,
         /// Remove the reference.

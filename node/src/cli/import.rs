@@ -70,8 +70,8 @@ pub(super) struct ImportArguments {
     /// kept.
     #[arg(long, value_name = "TIME", requires = "until")]
     from: Option<String>,
-    /// Declare that the files go back to the source's very first event, so windows that start earlier are not missing
-    /// any events.
+    /// Declare that the files go back to the source's very first event. Windows that start before that event are then
+    /// considered complete.
     #[arg(long)]
     complete: bool,
     /// Column with the time at which each event arrived, for example applied_at [default: the event time].

@@ -35,8 +35,8 @@ pub(super) struct InitArguments {
     /// A starter test case is written to NAME.test.yaml, next to NAME.yaml, unless that file exists.
     #[arg(short, long, default_value = "definitions.yaml")]
     output: PathBuf,
-    /// Columns that identify an entity (its join keys), comma-separated [default: detected if exactly one column has
-    /// both repeated values and a name like user_id].
+    /// Columns that identify an entity (its join keys), comma-separated [default: detected if exactly one column has a
+    /// name like user_id and contains repeated values].
     ///
     /// A nested value is named by its path, such as user.id, and the key of a Kafka record is record.key.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
@@ -50,8 +50,8 @@ pub(super) struct InitArguments {
     /// record key [default: on for Debezium, Maxwell and DMS records].
     #[arg(long)]
     changes: bool,
-    /// For CDC input, always define a table. Without this flag, rows that have an entity key and an event time are
-    /// aggregated instead.
+    /// Generate a table definition for any CDC input. Without this flag, rows that have an entity key and an event time
+    /// are aggregated instead.
     #[arg(long, conflicts_with_all = ["key", "time"])]
     table: bool,
     /// Name of the project and the source [default: the file or topic name].

@@ -54,7 +54,7 @@ pub(super) struct MembersArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum MembersCommand {
-    /// Make the cluster forget nodes that are permanently gone, so that erasures no longer list those nodes as absent.
+    /// Make the cluster forget nodes that are permanently gone, so that `erase status` no longer lists them as absent.
     Forget(ForgetArguments),
 }
 

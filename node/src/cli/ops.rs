@@ -24,7 +24,7 @@ pub(super) struct OpsArguments {
     /// Random seed for the events that --verify generates.
     #[arg(long, default_value_t = 7, requires = "verify")]
     seed: u64,
-    /// Output format of --verify.
+    /// Output format for --verify.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: OutputFormat,
 }

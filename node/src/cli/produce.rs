@@ -51,8 +51,8 @@ pub(super) struct ProduceArguments {
     /// Number of records [default: 10000; unlimited with --rate or --duration].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=UNLIMITED_RECORDS))]
     count: Option<u64>,
-    /// Records per second, for example 500/s. If you set both --count and --duration, the records are spread evenly
-    /// over the duration by default [default: unlimited, or 100/s if you set --duration without --count].
+    /// Records per second, for example 500/s. If you set --count and --duration but not --rate, the records are spread
+    /// evenly over the duration [default: unlimited, or 100/s if you set --duration without --count].
     #[arg(long, value_name = "R/s", value_parser = rate)]
     rate: Option<u64>,
     /// Stop after this time, for example 5m.

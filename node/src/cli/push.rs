@@ -51,19 +51,20 @@ pub(super) struct PushArguments {
     /// Id under which this push is recorded in the feature service's decision log.
     #[arg(long, value_name = "ID", requires = "service", conflicts_with = "events")]
     decision_id: Option<String>,
-    /// Show all requested views, even those that do not accept the event. Equivalent to `push_returns: all`.
+    /// Show all requested views, even those that ignore the event, for example because of a `where` filter. Equivalent
+    /// to `push_returns: all`.
     #[arg(long, conflicts_with = "events")]
     all_features: bool,
     /// Request value (an input to on-demand features), as NAME=VALUE; may be repeated [default: the event field with
     /// the same name].
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
-    /// Key of the record [default: the row key, or the first join key].
+    /// Record key [default: the row key, or the first join key].
     ///
     /// All changes to a row need the same key, so that they stay in order.
     #[arg(long)]
     key: Option<String>,
-    /// Header of the record; may be repeated.
+    /// Record header; may be repeated.
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<Header>,
     /// How long to wait for the features. For features of a derived source, allow enough time for the source's `every`

@@ -8,8 +8,8 @@ pub(super) struct SelectionArguments {
     /// Select the features of this feature service, in the order that the service lists them.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "features")]
     pub(super) service: Option<String>,
-    /// Features to select, as a comma-separated list of VIEW:FEATURE in output order. A view name on its own selects
-    /// all of that view's features.
+    /// Features to select, as a comma-separated list of VIEW:FEATURE. The output uses the same order. A view name on
+    /// its own selects all of that view's features.
     #[arg(long, value_name = "VIEW:FEATURE", value_delimiter = ',')]
     pub(super) features: Vec<String>,
 }

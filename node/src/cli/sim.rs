@@ -19,7 +19,7 @@ pub(super) enum SimulatorCommand {
     ///
     /// A training set of these events must reproduce the served values.
     Served {
-        /// Seed of the simulation.
+        /// Random seed for the simulation.
         #[arg(long, default_value_t = 0)]
         seed: u64,
         /// Folder for definitions.yaml, events.parquet, spine.jsonl, as-known.jsonl and as-happened.jsonl.

@@ -63,7 +63,7 @@ enum SinksCommand {
         #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
         kafka_settings: Vec<String>,
     },
-    /// Send a record for every entity, for example to repopulate an empty Redis.
+    /// Send a record for every entity, for example to repopulate an empty Redis database.
     Resend {
         /// Name of the sink.
         name: String,

@@ -39,7 +39,8 @@ enum SourcesCommand {
     /// Reads to the end of the topic if it can, and waits until snapshots, history and sinks contain everything that
     /// was read. Reads continue with growing staleness, and pushes are refused.
     Stop(SourceSelection),
-    /// Resume sources that were stopped or have halted. Each source reads the topic that the definitions specify.
+    /// Resume sources that you stopped, or that halted on their own. Each source reads the topic that the definitions
+    /// specify.
     ///
     /// The position is found from the content of the last records, so a mirror may have different offsets. State and
     /// history are preserved. The command refuses to lose events without --allow-gap.
@@ -55,7 +56,7 @@ enum SourcesCommand {
         /// moved past the gap.
         #[arg(long, conflicts_with = "complete")]
         allow_gap: bool,
-        /// Declare that the topic contains all the events that have not been read yet, and no others.
+        /// Declare that the topic contains every unread event, and none that have already been read.
         #[arg(long)]
         complete: bool,
         /// When moving to a mirror of the old topic, declare that the mirror contains, or will receive, every record

@@ -46,13 +46,11 @@ pub(super) struct SpineArguments {
     /// The label is null until its source is complete beyond the end of that window.
     #[arg(long = "label", value_name = "NAME=VIEW:FEATURE")]
     pub(super) labels: Vec<String>,
-    /// Confirm that the events used for labels are complete up to this time. Use this flag if there were no events
-    /// between the newest event and this time [default: the end of the event history, or the newest event in the
-    /// files].
+    /// Confirm that the events used for labels are complete up to this time. Use this flag if the events end earlier
+    /// only because the source was idle [default: the end of the event history, or the newest event in the files].
     #[arg(long, value_name = "TIME", requires = "labels")]
     labels_until: Option<String>,
-    /// Confirm that a quiet period, such as a holiday, is not missing any of the events used for labels; may be
-    /// repeated.
+    /// Confirm that the events used for labels are complete during a quiet period, such as a holiday; may be repeated.
     ///
     /// A gap in that period then does not make labels null, and a dip in volume causes no warning. For example:
     /// fraud=2026-12-24T00:00:00Z..2026-12-28T00:00:00Z

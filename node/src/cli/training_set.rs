@@ -72,7 +72,7 @@ pub(super) struct TrainingSetArguments {
     /// Omit the statuses and flags, so that the output contains only the spine columns and the feature values.
     #[arg(long)]
     no_status: bool,
-    /// How to store the results of operators such as `last_n` and `top_k` in Parquet (all other lists, including
+    /// Parquet format for the lists returned by operators such as `last_n` and `top_k` (all other lists, including
     /// sequences, are always native Parquet lists).
     #[arg(long, value_enum, default_value = "json")]
     lists: ListForm,

@@ -26,8 +26,8 @@ pub(super) struct UpgradeArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How long to wait for the new format level to take effect, and for the subsequent check of whether any table has
-    /// missed records from its topic.
+    /// How long to wait for the new format level to take effect, and then for the cluster to check whether any table
+    /// has missed records from its topic.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
     /// Output format.

@@ -20,10 +20,11 @@ pub struct ModelArguments {
     /// Number of attempts to split the range.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=1))]
     splits: u8,
-    /// Number of commits of new state.
+    /// Number of times that the range's owner commits a new snapshot.
     #[arg(long, default_value_t = 0)]
     news: u8,
-    /// Number of processes; after the first two, each process replaces one that has exited on the same node.
+    /// Total number of processes. Each node starts with one process; any additional process restarts a node whose
+    /// process has exited.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(2..=8))]
     processes: u8,
     /// Time step, in milliseconds.

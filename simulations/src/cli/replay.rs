@@ -17,17 +17,17 @@ use crate::world::recording::RunRecording;
 /// `featuregrid sim replay`
 #[derive(Debug, clap::Args)]
 pub struct PlanReplayArguments {
-    /// File saved by `run --save`, or name of a scenario.
+    /// A file saved by `run --save`, or a scenario name.
     what: String,
-    /// Seed of the scenario.
+    /// Random seed for the scenario.
     #[arg(long, value_parser = parse_number, default_value = "0")]
     seed: u64,
     #[command(flatten)]
     size: SizeArguments,
-    /// File to which every event of the simulation is written.
+    /// Write every simulation event to this file.
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// File to which a report with a timeline is written.
+    /// Write a report with a timeline to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     /// Enable a known bug; needs a build with `--features plants`.

@@ -15,7 +15,7 @@ use crate::scenarios::{self, random};
 /// `featuregrid sim run`
 #[derive(Debug, clap::Args)]
 pub struct SeedRunArguments {
-    /// Name of a scenario as in `sim list`, or `all`.
+    /// A scenario name from `sim list`, or `all`.
     scenario: String,
     #[command(flatten)]
     options: SeedArguments,
@@ -24,7 +24,7 @@ pub struct SeedRunArguments {
     /// Enable a known bug; needs a build with `--features plants`.
     #[arg(long = "plant")]
     mutation: Option<String>,
-    /// Folder to which the plan of each failing seed is written.
+    /// Save the plan for each failing seed in this folder.
     #[arg(long)]
     save: Option<PathBuf>,
 }

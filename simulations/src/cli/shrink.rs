@@ -17,7 +17,7 @@ use crate::timeline::seconds;
 pub struct ShrinkArguments {
     /// File saved by `run --save`.
     plan: PathBuf,
-    /// File to which the smaller plan is written.
+    /// Write the smaller plan to this file.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Stop after this many runs, and keep the best plan found so far.

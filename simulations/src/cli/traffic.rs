@@ -8,7 +8,7 @@ use crate::world::traffic::{TrafficCounts, TrafficSettings, measure};
 /// The clusters and their load.
 #[derive(Debug, clap::Args)]
 pub struct TrafficArguments {
-    /// Number of nodes; one run for each number.
+    /// Cluster sizes to simulate, with one run for each size.
     #[arg(long, value_delimiter = ',', default_value = "3,10,30,100")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=128))]
     nodes: Vec<u32>,
@@ -21,7 +21,7 @@ pub struct TrafficArguments {
     /// Events per second for each node.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=2_000))]
     rate: u32,
-    /// Length of the load, in simulated seconds.
+    /// How long to apply the load, in simulated seconds.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=60))]
     seconds: u32,
     /// Output format.

@@ -18,10 +18,11 @@ pub struct WindowsArguments {
     /// Values of keys without events, and those out of range, are compared but not counted.
     #[arg(long, default_value_t = 1_000_000, value_parser = RangedU64ValueParser::<u64>::new().range(1..))]
     compare: u64,
-    /// Seed; equal seeds give the same run and trace hash in every build.
+    /// Random seed; a given seed produces the same run and the same trace hash in every build.
     #[arg(long, value_parser = parse_number, default_value = "0")]
     seed: u64,
-    /// Run only this case for the seed; the case number is printed when a difference is found.
+    /// Run only the test case with this number, using the given seed; the case number is printed when a mismatch is
+    /// found.
     #[arg(long, conflicts_with = "compare")]
     case: Option<u64>,
     /// Enable a known bug; needs a build with `--features plants`.

@@ -30,8 +30,8 @@ const DECAY: WindowType = WindowType {
 const LAST: WindowType = WindowType {
     name: "last events",
     syntax: "window: last 10",
-    contents: "the last 10 events before `t`, counting only events that the feature aggregates; `last 10 within 30d` \
-        considers only events from the last 30d",
+    contents: "the last 10 events before `t`, ignoring events that the feature does not aggregate; `last 10 within \
+        30d` considers only events from the last 30d",
     has_length: false,
 };
 
@@ -141,8 +141,8 @@ pub const WINDOW_TYPES: [WindowType; 21] = [
     WindowType {
         name: "session",
         syntax: "window: session 1m within 10m",
-        contents: "the session that is still open at `t`, where a session closes after more than 1m without an event; \
-            only events from the last 10m are considered",
+        contents: "the session that is still open at `t` (a session closes after more than 1m without an event); only \
+            events from the last 10m are considered",
         has_length: false,
     },
     WindowType {

@@ -7,7 +7,7 @@ const RATIO: &str = "exact quotient, rounded once";
 const QUANTILES: &str = "exact for up to 256 distinct numbers; beyond that, the maximum relative error ranges from \
      1/64 to 1/4, depending on how widely the numbers are spread";
 const DISTINCT: &str =
-    "exact for up to `exact_up_to` distinct values (default 128); beyond that, the standard error is 3.3 %";
+    "exact for up to `exact_up_to` distinct values (default 128); beyond that, the standard error is 3.3%";
 const CATEGORIES: &str =
     "exact for up to `exact_up_to` distinct values (default 64); beyond that, the result is null with status OVERFLOW";
 const HISTOGRAM: &str =
@@ -66,7 +66,7 @@ pub(super) fn describe(operator: Operator) -> OperatorDescription {
         Operator::Mode => of("most frequent value", "null", CATEGORIES),
         Operator::ModeShare => of("share of events that have the most frequent value", "null", CATEGORIES),
         Operator::TopK(_) => of("`k` most frequent values, most frequent first", "empty list", CATEGORIES),
-        Operator::TopKShare(_) => of("share of events for each value of `top_k`", "empty list", CATEGORIES),
+        Operator::TopKShare(_) => of("share of events for each value that `top_k` returns", "empty list", CATEGORIES),
         Operator::Histogram => of("number of events per value", "empty histogram", HISTOGRAM),
         Operator::Entropy => of("entropy of the values, in nats", "null", CATEGORIES),
         Operator::Any => of("whether at least one value is true", "null", "exact"),
@@ -83,7 +83,7 @@ pub(super) fn describe(operator: Operator) -> OperatorDescription {
             of("square root of `decayed_variance`", "null", "square root of the rounded variance")
         }
         Operator::AnomalyCount(_) => {
-            of("number of values more than `sigmas` standard deviations from the mean of `baseline`", "0", ANOMALY)
+            of("number of values lying more than `sigmas` standard deviations from the `baseline` mean", "0", ANOMALY)
         }
         Operator::AnomalyRate(_) => {
             of("share of events that are anomalies, as defined for `anomaly_count`", "null", ANOMALY)
@@ -122,7 +122,7 @@ pub(super) const STATE: [(AccumulatorSet, &str, &str); 19] = [
     ),
     (
         AccumulatorSet::QUANTILES,
-        "number distribution",
+        "numeric distribution",
         "the counts are added; above 256 distinct numbers, the numbers are grouped into wider buckets",
     ),
     (AccumulatorSet::WEIGHTS, "sum of weights", "added"),

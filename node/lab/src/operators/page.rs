@@ -33,9 +33,10 @@ window, such as `24h`, or a half-life, such as `decay 1h`. Results do not depend
 
 An entity stores a partial aggregate, called a [*tile*](#tiles), for each time interval that contains events. A size
 such as `8 + up to 232` means 8 fixed bytes per tile, plus a variable part of up to 232 bytes. In the last column,
-*exact quotient, rounded once* means that the division is exact, and only its result is rounded to a float.
+*exact quotient, rounded once* means that the division loses no precision, and only the final result is rounded to a
+float.
 
-| operator | input | result | without events | state per tile | bytes per tile | exactness |
+| operator | input | result | result if no events | state per tile | bytes per tile | exactness |
 |---|---|---|---|---|---|---|
 ";
 
@@ -47,7 +48,7 @@ The sizes in the table assume that `n` and `k` are 3, and that `baseline` is a w
 in 32 bits and sums in 64 bits. Tiles grow to accommodate larger numbers, so sums do not overflow. If an operator's
 input is numeric, each tile also stores the number of invalid inputs.
 
-Four kinds of state vary in size: lists, distinct values, number distributions and counts per value. Their size has an
+Four kinds of state vary in size: lists, distinct values, numeric distributions and counts per value. Their size has an
 upper limit, and depends only on which events the tile contains. Each stored text value requires up to `max_text_bytes`
 additional bytes.
 
@@ -74,7 +75,7 @@ const TILES: &str = "
 A window normally starts at a tile boundary, but an exact window (`hop: exact`) can start in the middle of a tile. Exact
 windows therefore have their own tiles, each of which stores up to 256 individual events.
 
-Calendar windows of a quarter or a year also have their own tiles. For these windows, older events are stored in tiles
+Quarterly and yearly calendar windows also have their own tiles. For these windows, older events are stored in tiles
 that each span a whole quarter.
 
 For shorter calendar windows, the tile length depends on the time zone, which defaults to UTC. The next table shows the
@@ -133,7 +134,7 @@ pub fn markdown() -> String {
         let _ = writeln!(page, "| {name} | {merge} |");
     }
 
-    page.push_str("\n## Windows\n\n| window | definition | events at evaluation time `t` |\n|---|---|---|\n");
+    page.push_str("\n## Windows\n\n| window | definition | contents at evaluation time `t` |\n|---|---|---|\n");
     for kind in WINDOW_TYPES {
         let _ = writeln!(page, "| {} | `{}` | {} |", kind.name, kind.syntax, kind.contents);
     }
@@ -187,7 +188,7 @@ fn tiles() -> String {
         let last = max_tiles(CalendarUnit::Month, true).unwrap_or_default();
         let hour = tile(CalendarUnit::Hour);
         let day = tile(CalendarUnit::Day);
-        let tile = if hour == day { day } else { format!("{day} (hours: {hour})") };
+        let tile = if hour == day { day } else { format!("{day} ({hour} for hour windows)") };
         let _ = writeln!(text, "| {zone} | {tile} | {} | {last} |", current.join(" | "));
     }
 

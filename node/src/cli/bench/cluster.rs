@@ -27,7 +27,7 @@ pub(in crate::cli) struct ClusterBenchArguments {
     /// ranges, 24 partitions and 1% late events.
     #[arg(long, value_delimiter = ',', default_value = "3", value_parser = clap::value_parser!(u8).range(1..=32))]
     nodes: Vec<u8>,
-    /// Number of events to send at full speed in each run that --nodes specifies [default: 20 * --rate * --seconds].
+    /// Number of events to send at full speed for each cluster size in --nodes [default: 20 * --rate * --seconds].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     events: Option<u64>,
     /// Deadline for each read.

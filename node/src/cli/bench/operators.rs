@@ -11,7 +11,7 @@ use crate::cli::ReportFormat;
 /// `featuregrid bench operators`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct OperatorsBenchArguments {
-    /// Number of reads per feature, measured separately for quiet keys and busy keys. Three events are applied before
+    /// Number of reads per feature. Quiet keys and busy keys are measured separately. Three events are applied before
     /// each read.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     reads: u32,

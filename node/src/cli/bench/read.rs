@@ -22,7 +22,7 @@ pub(in crate::cli) struct ReadBenchArguments {
     /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Address of a running Redis to compare with; without it, `redis-server` is started.
+    /// Address of a running Redis server to compare with; without it, `redis-server` is started.
     #[arg(long)]
     redis: Option<String>,
     /// Do not compare with Redis.

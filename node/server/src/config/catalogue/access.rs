@@ -9,7 +9,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "File with the JWT issuers, API tokens and grants that control access to the client ports. The file \
             is reloaded every second. Without it, every caller has full access.",
-        range: "path of a YAML file",
+        range: "path to a YAML file",
         flag: Some(SettingFlag {
             name: "--access",
             value_name: "FILE",
@@ -24,7 +24,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         meaning: "Destination of the audit log. The audit log records all refused calls, and all calls that require \
             the define, operate or erase role. If the node cannot write to the audit file, it refuses calls that \
             require these roles. You can rotate the file at any time by renaming it.",
-        range: "log, off, or the path of a file; needs access.file",
+        range: "log, off, or the path to a file; needs access.file",
         flag: Some(SettingFlag {
             name: "--access-audit",
             value_name: "WHERE",
@@ -52,7 +52,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: Some("/var/run/secrets/kubernetes.io/serviceaccount"),
         meaning: "Folder that contains the Kubernetes service account's `token` and `ca.crt` files. The node uses \
             these files to fetch the keys for any JWT issuer that has `kubernetes: true`.",
-        range: "path of a folder",
+        range: "path to a folder",
         flag: Some(SettingFlag {
             name: "--access-service-account",
             value_name: "DIR",

@@ -39,7 +39,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Count(1, 1_000_000),
         default: Some("4"),
         meaning: "Average number of repairs that the cluster may run per day. Any unused allowance carries over, up to \
-            a total of 8 repairs. A long repair counts as one repair for every 15 minutes that it runs.",
+            a total of 8 repairs. For a long repair, every 15 minutes of running time counts as one repair.",
         range: "1 to 1000000",
         flag: Some(SettingFlag {
             name: "--repairs-per-day",

@@ -42,7 +42,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--console-hosts",
             value_name: "HOSTS",
             group: FlagGroup::Serve,
-            help: "Host names under which the console may be opened",
+            help: "Host names that browsers may use to reach the console",
         }),
     },
 ];

@@ -14,15 +14,15 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--gossip",
             value_name: "HOST:PORT",
             group: FlagGroup::Serve,
-            help: "Address for other nodes (TCP and UDP), or off for a single node",
+            help: "Address to listen on for traffic from other nodes (TCP and UDP), or off for a single node",
         }),
     },
     SettingSpec {
         name: "gossip.advertise",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Host at which other nodes reach this node. Defaults to the host in gossip.listen. If that host is \
-            0.0.0.0, the default is the local address that is used to reach the first seed.",
+        meaning: "Host name or address that other nodes use to reach this node. Defaults to the host in gossip.listen. \
+            If that host is 0.0.0.0, the default is the local address that is used to reach the first seed.",
         range: "a host name or an address",
         flag: Some(SettingFlag {
             name: "--advertise",
@@ -61,13 +61,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Switch,
         default: Some("false"),
         meaning: "Run without gossip.keys. Any process that can reach the port can then join the cluster. Intended for \
-            trials on a single machine.",
+            testing on a single machine.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--insecure",
             value_name: "INSECURE",
             group: FlagGroup::Serve,
-            help: "Accept messages from other nodes without a key",
+            help: "Run without an encryption key for traffic between nodes",
         }),
     },
     SettingSpec {
@@ -96,7 +96,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--copies",
             value_name: "NODES",
             group: FlagGroup::Serve,
-            help: "Number of replicas of each range, its owner included",
+            help: "Number of replicas of each range, including the owner",
         }),
     },
 ];

@@ -10,8 +10,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.sample",
         kind: SettingKind::SampleRate,
         default: Some("100/s"),
-        meaning: "Sampling rate for feature health monitoring: how many of the served rows a node samples from each \
-            view.",
+        meaning: "Sampling rate for feature health monitoring: the number of served rows per view that each node \
+            samples.",
         range: "ROWS/s, all or off",
         flag: Some(SettingFlag {
             name: "--health-sample",
@@ -31,7 +31,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--health-push",
             value_name: "SIDE",
             group: FlagGroup::Serve,
-            help: "Whether feature health monitoring samples the values from before or after a pushed event",
+            help: "Which feature values to sample for health monitoring: those from before or after a pushed event",
         }),
     },
     SettingSpec {
@@ -52,13 +52,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "health.keep",
         kind: SettingKind::Duration(Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("14d"),
-        meaning: "Retention of the feature health profiles.",
+        meaning: "How long to keep feature health profiles.",
         range: "1d to 36500d",
         flag: Some(SettingFlag {
             name: "--health-keep",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of the health profiles",
+            help: "How long to keep health profiles",
         }),
     },
     SettingSpec {

@@ -25,13 +25,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "history.keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of event history files, based on the date in their path.",
+        meaning: "How long to keep event history files, based on the date in their path.",
         range: "1d to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--history-keep",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of the event history's Parquet files",
+            help: "How long to keep the event history's Parquet files",
         }),
     },
     SettingSpec {

@@ -26,7 +26,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             password can come from FEATUREGRID_KAFKA__SETTINGS while the other settings come from the configuration \
             file. To read sasl.password or sasl.oauthbearer.client.secret from a separate file, use the value \
             file:PATH. That file is reread every second.",
-        range: "a map of NAME: VALUE (the value ~ removes a setting), or NAME=VALUE, one per line",
+        range: "a YAML map (set a value to `~` to remove that setting), or one NAME=VALUE per line",
         flag: Some(SettingFlag {
             name: "--kafka-setting",
             value_name: "NAME=VALUE",
@@ -61,8 +61,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--kafka-group",
             value_name: "GROUP",
             group: FlagGroup::Serve,
-            help: "Consumer group that shows snapshot offsets, for lag monitoring: a name, auto (featuregrid-PROJECT) \
-                or off",
+            help: "Consumer group to which snapshot offsets are committed, for lag monitoring: a name, auto \
+                (featuregrid-PROJECT) or off",
         }),
     },
 ];

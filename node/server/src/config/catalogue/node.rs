@@ -10,7 +10,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "The definitions: sources, views and feature services. Required.",
-        range: "path of a YAML file, or of a folder of them",
+        range: "path to a YAML file, or to a folder of them",
         flag: Some(SettingFlag {
             name: "--definitions",
             value_name: "DEFINITIONS",
@@ -36,7 +36,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Lines,
         default: None,
         meaning: "Files with values for variables in the definitions. Later files override earlier ones.",
-        range: "paths of YAML files, one per line",
+        range: "paths to YAML files, one per line",
         flag: Some(SettingFlag {
             name: "--vars",
             value_name: "FILE",
@@ -49,13 +49,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Switch,
         default: Some("false"),
         meaning: "Apply only the objects that belong to one owner (team). The definition files specify the owner. \
-            Starting the node then leaves other owners' objects unchanged.",
+            Other owners' objects are left unchanged when the node starts.",
         range: "true or false",
         flag: Some(SettingFlag {
             name: "--only",
             value_name: "ONLY",
             group: FlagGroup::Ingest,
-            help: "Change only the objects that belong to the owner declared in the definitions",
+            help: "Apply only the objects that belong to the owner declared in the definitions",
         }),
     },
     SettingSpec {
@@ -63,10 +63,10 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "This node's data folder, which contains its caches. If Kafka is not used, the folder also contains \
-            the log. Similarly, it contains the object store unless you set store.url, and the dead letters unless you \
+            the log. The object store is kept there unless you set store.url. Dead letters are kept there unless you \
             set kafka.dead_letters. The folder is created if it is missing, and only one process can use it at a time. \
             Required.",
-        range: "path of a folder",
+        range: "path to a folder",
         flag: Some(SettingFlag {
             name: "--data",
             value_name: "DATA",
@@ -131,16 +131,17 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--memory-budget",
             value_name: "MEMORY_BUDGET",
             group: FlagGroup::Ingest,
-            help: "Size of entity state at which ingest pauses: a size such as 8GiB, or `half` for half of the memory",
+            help: "Memory for entity state: a size such as 8GiB, or `half` for half of --memory-limit; ingest pauses \
+                when it is used up",
         }),
     },
     SettingSpec {
         name: "node.disk_budget",
         kind: SettingKind::BudgetOrOff,
         default: Some("half"),
-        meaning: "Disk limit for the caches in node.data. Half is used for evicted entities. The other half is used \
-            for copies of snapshots, so that the node downloads less from the bucket after a restart. Both caches can \
-            be rebuilt. If the disk is full, the node stops writing to the caches and keeps entities in memory.",
+        meaning: "Disk limit for the caches in node.data. The space is split equally between evicted entities and \
+            copies of snapshots. The copies reduce downloads from the bucket after a restart. Both caches can be \
+            rebuilt. If the disk is full, the node stops writing to the caches and keeps entities in memory.",
         range: "`half` (of the free disk space at startup), `off`, or a size of at least 1 byte, for example 50GiB",
         flag: Some(SettingFlag {
             name: "--disk-budget",
@@ -153,7 +154,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "node.log_keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of events in the local log of a node without Kafka, measured from each event's log \
+        meaning: "How long to keep events in the local log when Kafka is not used, measured from each event's log \
             timestamp. An event is always kept until snapshots, sinks and the event history have processed it. For a \
             row that was pushed to a table, the retention period starts only when the row is replaced or deleted.",
         range: "1s to 36500d, or forever",
@@ -161,21 +162,21 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--log-keep",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of events in the local log of a node without Kafka",
+            help: "How long to keep events in the local log when Kafka is not used",
         }),
     },
     SettingSpec {
         name: "node.dead_letters_keep",
         kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of dead letters in node.data, measured from each record's log timestamp. A dead-letter \
+        meaning: "How long to keep dead letters in node.data, measured from each record's log timestamp. A dead-letter \
             topic has its own retention in Kafka.",
         range: "1s to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--dead-letters-keep",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of dead letters in --data",
+            help: "How long to keep dead letters in --data",
         }),
     },
     SettingSpec {
@@ -189,7 +190,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--one-partition-after-the-other",
             value_name: "ONE_PARTITION_AFTER_THE_OTHER",
             group: FlagGroup::Ingest,
-            help: "Read the partitions one after the other, each to its end (for tests)",
+            help: "Read each partition to its end before starting the next (for tests)",
         }),
     },
     SettingSpec {

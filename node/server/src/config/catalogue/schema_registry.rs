@@ -23,13 +23,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "schema_registry.user",
         kind: SettingKind::Text,
         default: None,
-        meaning: "User or API key for HTTP basic authentication.",
+        meaning: "User name or API key for HTTP basic authentication.",
         range: "a name; needs schema_registry.password_file",
         flag: Some(SettingFlag {
             name: "--schema-registry-user",
             value_name: "NAME",
             group: FlagGroup::Ingest,
-            help: "User or API key of the schema registry",
+            help: "User name or API key for the schema registry",
         }),
     },
     SettingSpec {
@@ -37,7 +37,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::SecretFile,
         default: None,
         meaning: "File with the password or API secret. It is read for each request, so you can replace it at any time.",
-        range: "path of a file",
+        range: "path to a file",
         flag: Some(SettingFlag {
             name: "--schema-registry-password-file",
             value_name: "FILE",
@@ -51,7 +51,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "File with a bearer token, to use instead of a user name and password. The file is read for each \
             request, so you can replace it at any time.",
-        range: "path of a file",
+        range: "path to a file",
         flag: Some(SettingFlag {
             name: "--schema-registry-token-file",
             value_name: "FILE",
@@ -63,7 +63,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "schema_registry.proxy",
         kind: SettingKind::Secret,
         default: None,
-        meaning: "HTTP proxy through which the registry is reached. The variables HTTP_PROXY and HTTPS_PROXY are not used.",
+        meaning: "HTTP proxy for requests to the registry. The variables HTTP_PROXY and HTTPS_PROXY are not used.",
         range: "http://HOST:PORT or http://USER:PASSWORD@HOST:PORT",
         flag: None,
     },
@@ -71,14 +71,14 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "schema_registry.ca",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Certificates of the CAs that sign the registry's certificate. If it is not set, the system's CA \
-            certificates are used.",
-        range: "path of a PEM file",
+        meaning: "CA certificates used to verify the registry. If no file is set, the system's CA certificates are \
+            used.",
+        range: "path to a PEM file",
         flag: Some(SettingFlag {
             name: "--schema-registry-ca",
             value_name: "FILE",
             group: FlagGroup::Ingest,
-            help: "CA certificates of the schema registry",
+            help: "CA certificates for verifying the schema registry",
         }),
     },
 ];

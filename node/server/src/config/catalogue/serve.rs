@@ -46,7 +46,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--http-events",
             value_name: "HTTP_EVENTS",
             group: FlagGroup::Serve,
-            help: "Accept events over HTTP, on the port of --feast",
+            help: "Accept events over HTTP, on the same port as --feast",
         }),
     },
     SettingSpec {
@@ -83,14 +83,15 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: Some("off"),
         meaning: "Allows the node to serve stale state if the brokers or a source are unavailable when it starts. The \
             value is the maximum age of that state. A read can override this limit with `max_staleness`. While the \
-            brokers are unavailable, the node reports itself as ready as long as its state is within this limit.",
+            brokers are unavailable, the node reports that it is ready, provided that its state is within this \
+            limit.",
         range: "1s to 36500d, or off",
         flag: Some(SettingFlag {
             name: "--outage-staleness",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Maximum age of the state that the node may serve if it starts while the brokers are unavailable, or \
-                off",
+            help: "Maximum age of the stale state to serve if the brokers are unavailable at startup; use off to serve \
+                none",
         }),
     },
 ];

@@ -24,26 +24,27 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "sinks.keep_files",
         kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of the Parquet files that sinks write to the object store, based on the date in their path.",
+        meaning: "How long to keep the Parquet files that sinks write to the object store, based on the date in their \
+            path.",
         range: "1d to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--sink-keep-files",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of the Parquet files that sinks write",
+            help: "How long to keep the Parquet files that sinks write",
         }),
     },
     SettingSpec {
         name: "sinks.keep_dead_letters",
         kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("forever"),
-        meaning: "Retention of sink dead letters. Expired dead letters can no longer be replayed.",
+        meaning: "How long to keep sink dead letters. Expired dead letters can no longer be replayed.",
         range: "1d to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--sink-keep-dead-letters",
             value_name: "TIME",
             group: FlagGroup::Serve,
-            help: "Retention of sink dead letters",
+            help: "How long to keep sink dead letters",
         }),
     },
 ];

@@ -75,7 +75,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--store-sse",
             value_name: "HOW",
             group: FlagGroup::Store,
-            help: "Server-side encryption: bucket (its default encryption), AES256 or aws:kms",
+            help: "Server-side encryption: bucket (use the bucket's default), AES256 or aws:kms",
         }),
     },
     SettingSpec {
@@ -126,8 +126,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: Some("1h"),
         meaning: "Age at which obsolete snapshot parts (those that a newer snapshot has replaced) are deleted. An \
             erasure is not complete until these parts have been deleted. The cleanup of these parts and other old \
-            objects runs every 10 minutes. If you set an age below 10 minutes, the cleanup runs at that interval \
-            instead.",
+            objects runs every 10 minutes. If this setting is less than 10 minutes, it is also used as the cleanup \
+            interval.",
         range: "5s to 1d",
         flag: Some(SettingFlag {
             name: "--garbage-age",
@@ -146,7 +146,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             name: "--store-prices",
             value_name: "REGION",
             group: FlagGroup::Serve,
-            help: "S3 list prices for the costs in `featuregrid status`, or off",
+            help: "S3 price list that `featuregrid status` uses to estimate costs, or off",
         }),
     },
 ];

@@ -7,18 +7,18 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "tls.ca",
         kind: SettingKind::Text,
         default: None,
-        meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual \
-            TLS, both between nodes and for gRPC clients. Command-line tools read the tls settings from the \
-            environment, or from the file that FEATUREGRID_CONFIG points to. You can replace the certificate and key \
-            files at any time. After one second, new connections use the new files. Feast's API and /metrics use TLS \
-            only if access.file is also set. With tls.ca but no access.file, Feast's API is therefore off by default. \
-            To turn it on, set serve.feast explicitly.",
-        range: "path of a PEM file",
+        meaning: "CA certificates used to verify nodes and clients. Setting this enables mutual TLS, both between \
+            nodes and for gRPC clients. Command-line tools read the tls settings from the environment, or from the \
+            file that FEATUREGRID_CONFIG points to. You can replace the certificate and key files at any time. After \
+            one second, new connections use the new files. Feast's API and /metrics use TLS only if access.file is \
+            also set. If you set tls.ca without access.file, Feast's API would be unencrypted, so it is off by \
+            default. To turn it on, set serve.feast explicitly.",
+        range: "path to a PEM file",
         flag: Some(SettingFlag {
             name: "--tls-ca",
             value_name: "FILE",
             group: FlagGroup::Serve,
-            help: "Certificate authority (PEM) of nodes and clients; turns mutual TLS on",
+            help: "CA certificates (PEM) for verifying nodes and clients; enables mutual TLS",
         }),
     },
     SettingSpec {
@@ -26,7 +26,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Text,
         default: None,
         meaning: "Certificate chain of this node or client: its own certificate first, then the intermediate ones.",
-        range: "path of a PEM file; needs tls.key",
+        range: "path to a PEM file; needs tls.key",
         flag: Some(SettingFlag {
             name: "--tls-certificate",
             value_name: "FILE",
@@ -38,13 +38,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "tls.key",
         kind: SettingKind::SecretFile,
         default: None,
-        meaning: "Private key of tls.certificate.",
-        range: "path of a PEM file",
+        meaning: "Private key for tls.certificate.",
+        range: "path to a PEM file",
         flag: Some(SettingFlag {
             name: "--tls-key",
             value_name: "FILE",
             group: FlagGroup::Serve,
-            help: "Private key of --tls-certificate (PEM)",
+            help: "Private key for --tls-certificate (PEM)",
         }),
     },
     SettingSpec {

@@ -136,7 +136,6 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
     let mut envelopes = RecordEnvelopes::detect(&sample);
     envelopes.changes = changes::layout(&envelopes, &mut sample, options)?;
     debezium::normalize(&mut sample, &envelopes);
-    sample.warnings.extend(debezium::omitted_values_warning(&sample, &envelopes));
     let has_changes = envelopes.changes.is_some();
     let op = envelopes.operation(&sample);
     let rowless = op.as_ref().map_or(0, |op| changes::count_rowless(&sample, op));

@@ -144,7 +144,7 @@ pub(crate) fn members_in_order(json: &str) -> Option<Vec<(String, &RawValue)>> {
 }
 
 impl SampledColumn {
-    pub(crate) fn is_within(&self, from: RecordPart, path: &[impl AsRef<str>]) -> bool {
+    fn is_within(&self, from: RecordPart, path: &[impl AsRef<str>]) -> bool {
         self.from == from && self.path.iter().take(path.len()).eq(path.iter().map(AsRef::as_ref))
     }
 

@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::{FieldEncoding, FieldKind, FieldPlan, FieldRules
 use super::InferredSource;
 use super::envelopes::{ChangeLayout, RecordEnvelopes};
 use crate::InferenceOptions;
-use crate::column::{ColumnType, text};
+use crate::column::ColumnType;
 use crate::sample::{ConnectType, EventSample, SampledColumn};
 
 pub(super) fn normalize(sample: &mut EventSample, envelopes: &RecordEnvelopes) {
@@ -27,25 +27,6 @@ pub(super) fn normalize(sample: &mut EventSample, envelopes: &RecordEnvelopes) {
     if envelopes.changes == Some(ChangeLayout::Debezium) {
         expand_documents(sample, &envelopes.path(&["after"]));
     }
-}
-
-/// Warns if PostgreSQL may leave unchanged large values out of updates. Only a table with `REPLICA IDENTITY FULL` never
-/// does, and its updates show that by including the old row.
-pub(super) fn omitted_values_warning(sample: &EventSample, envelopes: &RecordEnvelopes) -> Option<String> {
-    let column = |path: &[&str]| sample.find(RecordPart::Payload, &envelopes.path(path));
-    column(&["source", "connector"])?.texts().find(|connector| connector == "postgresql")?;
-
-    let before = envelopes.path(&["before"]);
-    let has_old_row = |row: usize| {
-        let mut old_columns = sample.columns.iter().filter(|column| column.is_within(RecordPart::Payload, &before));
-        old_columns.any(|column| column.values.get(row).and_then(text).is_some())
-    };
-    let mut operations = column(&["op"])?.values.iter().enumerate();
-    let has_full_identity = operations.any(|(row, op)| text(op).as_deref() == Some("u") && has_old_row(row));
-
-    (!has_full_identity).then(|| {
-        "unless the table has REPLICA IDENTITY FULL, Debezium replaces unchanged large values with a placeholder; leave the connector's `unavailable.value.placeholder` at its default, because any other text is read as data".to_owned()
-    })
 }
 
 /// Names the time columns whose numbers are read in a zone that the sample cannot confirm.

@@ -50,19 +50,6 @@ fn rows_become_a_table_if_their_entity_or_time_is_unclear() {
 }
 
 #[test]
-fn postgresql_updates_without_the_old_row_get_a_warning_about_the_placeholder() {
-    for (connector, before, is_warned) in
-        [("postgresql", json!(null), true), ("postgresql", json!({"id": 1}), false), ("mysql", json!(null), false)]
-    {
-        let change =
-            json!({"before": before, "after": {"id": 1, "total": 2}, "source": {"connector": connector}, "op": "u"});
-        let records = [(json!({"id": 1}).to_string(), change.to_string())];
-        let warnings = of_records(records.into_iter(), &InferenceOptions::default()).unwrap().warnings;
-        assert_eq!(warnings.concat().contains("`unavailable.value.placeholder`"), is_warned, "{change}: {warnings:?}");
-    }
-}
-
-#[test]
 fn flags_overrule_the_sample() {
     let table = InferenceOptions { wants_table: true, ..InferenceOptions::default() };
     assert_eq!(of_orders(&json!({"created_at": NOON}), &table).unwrap().view.kind, InferredKind::Table);

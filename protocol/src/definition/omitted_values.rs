@@ -2,6 +2,7 @@
 //!
 //! Debezium usually sends a placeholder instead, which the loader replaces with the previous value. In the two cases
 //! here, the record looks exactly like real data, so the only remedy is to configure the database or the connector.
+//! The warnings name the topic, so that `apply` repeats them when a source moves to another one.
 
 use crate::expression::ValueType;
 use crate::number::NumericDomain;
@@ -31,25 +32,31 @@ pub(super) fn omitted_arrays(source: &SourcePlan) -> impl Iterator<Item = String
     };
     payload_fields(source).filter(lacks_placeholder).map(|field| {
         format!(
-            "source `{}`: if Debezium reads `{}` from a PostgreSQL array such as `real[]`, make sure that the database table has REPLICA IDENTITY FULL; otherwise, Debezium sends null whenever an update leaves a large array unchanged",
-            source.name, field.name
+            "topic `{}`: if Debezium reads `{}` from a PostgreSQL array such as `real[]`, make sure that the database table has REPLICA IDENTITY FULL; otherwise, Debezium sends null whenever an update leaves a large array unchanged",
+            source.topic, PathStep::join(&field.path)
         )
     })
 }
 
-/// Warns if a field could accept a custom placeholder as its value. A placeholder is text, so it is an invalid value
-/// for a number or a time, and is reported as such.
+/// Warns if a custom placeholder could go unnoticed. A placeholder is text, so it is reported as an invalid value in a
+/// column that is read as a number or a time.
 pub(super) fn custom_placeholder(source: &SourcePlan) -> Option<String> {
     let accepts_placeholder = |field: &FieldPlan| {
         let is_text_or_list = matches!(field.kind, None | Some(FieldKind::Text | FieldKind::List(_)));
-        is_text_or_list || field.rules.encoding.is_some() || is_array_item(field)
+        is_text_or_list || field.rules.encoding.is_some() || is_inside_column(field) || is_array_item(field)
     };
     payload_fields(source).any(accepts_placeholder).then(|| {
         format!(
-            "source `{}`: if Debezium writes this topic from PostgreSQL, leave the connector's `unavailable.value.placeholder` at its default; any other placeholder is read as data",
-            source.name
+            "topic `{}`: if Debezium writes this topic from PostgreSQL, leave the connector's `unavailable.value.placeholder` at its default; any other placeholder is read as data",
+            source.topic
         )
     })
+}
+
+/// Whether the field reads only a part of its column, such as a member of a `jsonb` value.
+fn is_inside_column(field: &FieldPlan) -> bool {
+    let is_envelope = |step: &&PathStep| matches!(step.name(), Some("payload" | "after"));
+    field.path.iter().skip_while(is_envelope).count() > 1
 }
 
 fn is_array_item(field: &FieldPlan) -> bool {

@@ -125,6 +125,14 @@ fn risks_that_depend_on_the_producer_are_mentioned_when_a_change_introduces_them
 }
 
 #[test]
+fn number_inside_a_column_gets_the_warning_about_the_placeholder() {
+    for (path, warned) in [("payload.after.score", 0), ("after.document.score", 1), ("document.score", 1)] {
+        let table = items_table(&format!("score: {{ path: {path}, type: int }}"));
+        assert_eq!(change_warnings(None, &table).len(), warned, "{path}");
+    }
+}
+
+#[test]
 fn change_reports_only_the_warnings_that_it_introduces() {
     let (right, wrong) =
         (items_table("price: { path: a, type: float }"), items_table("price: { path: $.a, type: float }"));

@@ -101,11 +101,16 @@ pub(super) struct OwnershipEventLoop {
     stopped: bool,
 }
 
-/// The first control entry, in case the cluster is new.
-fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, OwnershipTaskError> {
-    for warning in definition::change_warnings(None, plan) {
+/// Logs the warnings that `apply` would print for definitions that a starting node applies.
+fn log_warnings(old: Option<&Plan>, new: &Plan) {
+    for warning in definition::change_warnings(old, new) {
         tracing::warn!("{warning}");
     }
+}
+
+/// The first control entry, in case the cluster is new.
+fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, OwnershipTaskError> {
+    log_warnings(None, plan);
 
     let start_offsets = (settings.earliest)(plan)?;
     let mut newest_deleted = (settings.newest_deleted)(plan, &start_offsets)?;

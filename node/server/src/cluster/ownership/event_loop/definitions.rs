@@ -30,7 +30,7 @@ use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 
 use featuregrid_protocol::time::Span;
 
-use super::OwnershipEventLoop;
+use super::{OwnershipEventLoop, log_warnings};
 use crate::cluster::ownership::pending_apply::{AppliedDefinitions, ApplyError, PendingApply, RequestedChange};
 use crate::cluster::ownership::start_file::{DifferingFile, apply_advice};
 use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
@@ -174,6 +174,10 @@ impl OwnershipEventLoop {
         let can_backfill = level >= FormatLevel::BACKFILLS;
         if lacks_an_owner(files, active) {
             return Ok(FileOutcome::Ignored("the files omit all of one owner's objects, which --only would keep"));
+        }
+        // If the files do not compile, one of the following steps reports that.
+        if let Ok(plan) = files.applied_to(&self.definitions).and_then(|merged| merged.plan()) {
+            log_warnings(Some(active), &plan);
         }
         if must_defer(settings, active, can_backfill)? {
             return Ok(FileOutcome::Deferred);

@@ -7,7 +7,7 @@
 
 node:
   # The definitions: sources, views and feature services. Required.
-  # Range: path of a YAML file, or of a folder of them. Default: not set. Flag: --definitions.
+  # Range: path to a YAML file, or to a folder of them. Default: not set. Flag: --definitions.
   definitions: ~
 
   # Values for variables in the definitions. These values override those from node.vars.
@@ -15,18 +15,18 @@ node:
   var: ~
 
   # Files with values for variables in the definitions. Later files override earlier ones.
-  # Range: paths of YAML files, one per line. Default: not set. Flag: --vars.
+  # Range: paths to YAML files, one per line. Default: not set. Flag: --vars.
   vars: ~
 
-  # Apply only the objects that belong to one owner (team). The definition files specify the owner. Starting the node then leaves
-  # other owners' objects unchanged.
+  # Apply only the objects that belong to one owner (team). The definition files specify the owner. Other owners' objects are left
+  # unchanged when the node starts.
   # Range: true or false. Default: false. Flag: --only.
   only: false
 
-  # This node's data folder, which contains its caches. If Kafka is not used, the folder also contains the log. Similarly, it
-  # contains the object store unless you set store.url, and the dead letters unless you set kafka.dead_letters. The folder is
-  # created if it is missing, and only one process can use it at a time. Required.
-  # Range: path of a folder. Default: not set. Flag: --data.
+  # This node's data folder, which contains its caches. If Kafka is not used, the folder also contains the log. The object store
+  # is kept there unless you set store.url. Dead letters are kept there unless you set kafka.dead_letters. The folder is created
+  # if it is missing, and only one process can use it at a time. Required.
+  # Range: path to a folder. Default: not set. Flag: --data.
   data: ~
 
   # Number of key ranges in a new cluster. Ranges are the unit of placement, ownership and snapshots. Later changes to this
@@ -41,33 +41,33 @@ node:
   shards: ~
 
   # Memory that the whole process may use. Defaults to the memory of the container or machine. Queues and caches are sized
-  # according to this limit. At 70 % of the limit, the node evicts more entities to disk. At 85 %, it pauses ingest. Set a limit
-  # if the node shares a machine with other processes.
+  # according to this limit. At 70% of the limit, the node evicts more entities to disk. At 85%, it pauses ingest. Set a limit if
+  # the node shares a machine with other processes.
   # Range: a size of at least 256MiB, for example 16GiB. Unit: bytes, KiB, MiB or GiB. Default: not set. Flag: --memory-limit.
   memory_limit: ~
 
-  # Limit for entity state in memory. At 75 % of the limit, the least recently used entities are evicted to disk (see
+  # Limit for entity state in memory. At 75% of the limit, the least recently used entities are evicted to disk (see
   # node.disk_budget). An evicted entity is reloaded when a record or a read needs it. When the limit is reached, the node stops
   # consuming events until there is room, but still answers reads.
   # Range: `half` (of node.memory_limit), or a size of at least 1 byte, for example 8GiB. Unit: bytes, KiB, MiB or GiB. Default:
   # half. Flag: --memory-budget.
   memory_budget: half
 
-  # Disk limit for the caches in node.data. Half is used for evicted entities. The other half is used for copies of snapshots, so
-  # that the node downloads less from the bucket after a restart. Both caches can be rebuilt. If the disk is full, the node stops
+  # Disk limit for the caches in node.data. The space is split equally between evicted entities and copies of snapshots. The
+  # copies reduce downloads from the bucket after a restart. Both caches can be rebuilt. If the disk is full, the node stops
   # writing to the caches and keeps entities in memory.
   # Range: `half` (of the free disk space at startup), `off`, or a size of at least 1 byte, for example 50GiB. Unit: bytes, KiB,
   # MiB or GiB. Default: half. Flag: --disk-budget.
   disk_budget: half
 
-  # Retention of events in the local log of a node without Kafka, measured from each event's log timestamp. An event is always
+  # How long to keep events in the local log when Kafka is not used, measured from each event's log timestamp. An event is always
   # kept until snapshots, sinks and the event history have processed it. For a row that was pushed to a table, the retention
   # period starts only when the row is replaced or deleted.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --log-keep.
   log_keep: forever
 
-  # Retention of dead letters in node.data, measured from each record's log timestamp. A dead-letter topic has its own retention
-  # in Kafka.
+  # How long to keep dead letters in node.data, measured from each record's log timestamp. A dead-letter topic has its own
+  # retention in Kafka.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --dead-letters-keep.
   dead_letters_keep: forever
 
@@ -101,8 +101,8 @@ gossip:
   # Range: HOST:PORT, or off. Default: off. Flag: --gossip.
   listen: off
 
-  # Host at which other nodes reach this node. Defaults to the host in gossip.listen. If that host is 0.0.0.0, the default is the
-  # local address that is used to reach the first seed.
+  # Host name or address that other nodes use to reach this node. Defaults to the host in gossip.listen. If that host is 0.0.0.0,
+  # the default is the local address that is used to reach the first seed.
   # Range: a host name or an address. Default: not set. Flag: --advertise.
   advertise: ~
 
@@ -118,7 +118,7 @@ gossip:
   # Range: a comma-separated list of 32-byte keys in base64, or file:PATH. Default: not set.
   keys: ~
 
-  # Run without gossip.keys. Any process that can reach the port can then join the cluster. Intended for trials on a single
+  # Run without gossip.keys. Any process that can reach the port can then join the cluster. Intended for testing on a single
   # machine.
   # Range: true or false. Default: false. Flag: --insecure.
   insecure: false
@@ -175,8 +175,8 @@ store:
   snapshot_interval: 60s
 
   # Age at which obsolete snapshot parts (those that a newer snapshot has replaced) are deleted. An erasure is not complete until
-  # these parts have been deleted. The cleanup of these parts and other old objects runs every 10 minutes. If you set an age below
-  # 10 minutes, the cleanup runs at that interval instead.
+  # these parts have been deleted. The cleanup of these parts and other old objects runs every 10 minutes. If this setting is less
+  # than 10 minutes, it is also used as the cleanup interval.
   # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
   garbage_age: 1h
 
@@ -191,7 +191,7 @@ history:
   # Range: 1s to 1h, or off. Default: 5m. Flag: --history-every.
   every: 5m
 
-  # Retention of event history files, based on the date in their path.
+  # How long to keep event history files, based on the date in their path.
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --history-keep.
   keep: forever
 
@@ -212,8 +212,8 @@ backfill:
   # Range: 1s to 6h, or off. Default: 1m. Flag: --backfill-repair.
   repair: 1m
 
-  # Average number of repairs that the cluster may run per day. Any unused allowance carries over, up to a total of 8 repairs. A
-  # long repair counts as one repair for every 15 minutes that it runs.
+  # Average number of repairs that the cluster may run per day. Any unused allowance carries over, up to a total of 8 repairs. For
+  # a long repair, every 15 minutes of running time counts as one repair.
   # Range: 1 to 1000000. Default: 4. Flag: --repairs-per-day.
   repairs_per_day: 4
 
@@ -243,26 +243,26 @@ serve:
   max_reads: 4096
 
   # Allows the node to serve stale state if the brokers or a source are unavailable when it starts. The value is the maximum age
-  # of that state. A read can override this limit with `max_staleness`. While the brokers are unavailable, the node reports itself
-  # as ready as long as its state is within this limit.
+  # of that state. A read can override this limit with `max_staleness`. While the brokers are unavailable, the node reports that
+  # it is ready, provided that its state is within this limit.
   # Range: 1s to 36500d, or off. Default: off. Flag: --outage-staleness.
   outage_staleness: off
 
 tls:
-  # Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual TLS, both between nodes
-  # and for gRPC clients. Command-line tools read the tls settings from the environment, or from the file that FEATUREGRID_CONFIG
-  # points to. You can replace the certificate and key files at any time. After one second, new connections use the new files.
-  # Feast's API and /metrics use TLS only if access.file is also set. With tls.ca but no access.file, Feast's API is therefore off
-  # by default. To turn it on, set serve.feast explicitly.
-  # Range: path of a PEM file. Default: not set. Flag: --tls-ca.
+  # CA certificates used to verify nodes and clients. Setting this enables mutual TLS, both between nodes and for gRPC clients.
+  # Command-line tools read the tls settings from the environment, or from the file that FEATUREGRID_CONFIG points to. You can
+  # replace the certificate and key files at any time. After one second, new connections use the new files. Feast's API and
+  # /metrics use TLS only if access.file is also set. If you set tls.ca without access.file, Feast's API would be unencrypted, so
+  # it is off by default. To turn it on, set serve.feast explicitly.
+  # Range: path to a PEM file. Default: not set. Flag: --tls-ca.
   ca: ~
 
   # Certificate chain of this node or client: its own certificate first, then the intermediate ones.
-  # Range: path of a PEM file; needs tls.key. Default: not set. Flag: --tls-certificate.
+  # Range: path to a PEM file; needs tls.key. Default: not set. Flag: --tls-certificate.
   certificate: ~
 
-  # Private key of tls.certificate.
-  # Range: path of a PEM file. Default: not set. Flag: --tls-key.
+  # Private key for tls.certificate.
+  # Range: path to a PEM file. Default: not set. Flag: --tls-key.
   key: ~
 
   # DNS name in the certificates of all nodes. Nodes and clients verify a node's certificate against this name instead of the
@@ -278,13 +278,13 @@ tls:
 access:
   # File with the JWT issuers, API tokens and grants that control access to the client ports. The file is reloaded every second.
   # Without it, every caller has full access.
-  # Range: path of a YAML file. Default: not set. Flag: --access.
+  # Range: path to a YAML file. Default: not set. Flag: --access.
   file: ~
 
   # Destination of the audit log. The audit log records all refused calls, and all calls that require the define, operate or erase
   # role. If the node cannot write to the audit file, it refuses calls that require these roles. You can rotate the file at any
   # time by renaming it.
-  # Range: log, off, or the path of a file; needs access.file. Default: log. Flag: --access-audit.
+  # Range: log, off, or the path to a file; needs access.file. Default: log. Flag: --access-audit.
   audit: log
 
   # Accept credentials without TLS on non-loopback addresses. Use this for a node behind a proxy that terminates TLS.
@@ -293,7 +293,7 @@ access:
 
   # Folder that contains the Kubernetes service account's `token` and `ca.crt` files. The node uses these files to fetch the keys
   # for any JWT issuer that has `kubernetes: true`.
-  # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount. Flag: --access-service-account.
+  # Range: path to a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount. Flag: --access-service-account.
   service_account: /var/run/secrets/kubernetes.io/serviceaccount
 
   # API token or JWT that command-line tools send to a node. The token is sent only over TLS or to a loopback address. Defaults to
@@ -318,7 +318,7 @@ console:
   hosts: ~
 
 health:
-  # Sampling rate for feature health monitoring: how many of the served rows a node samples from each view.
+  # Sampling rate for feature health monitoring: the number of served rows per view that each node samples.
   # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
   sample: 100/s
 
@@ -332,7 +332,7 @@ health:
   # Range: 1s to 1h. Default: 5m. Flag: --health-every.
   every: 5m
 
-  # Retention of the feature health profiles.
+  # How long to keep feature health profiles.
   # Range: 1d to 36500d. Default: 14d. Flag: --health-keep.
   keep: 14d
 
@@ -347,25 +347,25 @@ schema_registry:
   # Range: an http:// or https:// URL without a password. Default: not set. Flag: --schema-registry.
   url: ~
 
-  # User or API key for HTTP basic authentication.
+  # User name or API key for HTTP basic authentication.
   # Range: a name; needs schema_registry.password_file. Default: not set. Flag: --schema-registry-user.
   user: ~
 
   # File with the password or API secret. It is read for each request, so you can replace it at any time.
-  # Range: path of a file. Default: not set. Flag: --schema-registry-password-file.
+  # Range: path to a file. Default: not set. Flag: --schema-registry-password-file.
   password_file: ~
 
   # File with a bearer token, to use instead of a user name and password. The file is read for each request, so you can replace it
   # at any time.
-  # Range: path of a file. Default: not set. Flag: --schema-registry-token-file.
+  # Range: path to a file. Default: not set. Flag: --schema-registry-token-file.
   token_file: ~
 
-  # HTTP proxy through which the registry is reached. The variables HTTP_PROXY and HTTPS_PROXY are not used.
+  # HTTP proxy for requests to the registry. The variables HTTP_PROXY and HTTPS_PROXY are not used.
   # Range: http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Default: not set.
   proxy: ~
 
-  # Certificates of the CAs that sign the registry's certificate. If it is not set, the system's CA certificates are used.
-  # Range: path of a PEM file. Default: not set. Flag: --schema-registry-ca.
+  # CA certificates used to verify the registry. If no file is set, the system's CA certificates are used.
+  # Range: path to a PEM file. Default: not set. Flag: --schema-registry-ca.
   ca: ~
 
 kafka:
@@ -378,7 +378,7 @@ kafka:
   # configuration file, the environment and flags are merged. For example, a password can come from FEATUREGRID_KAFKA__SETTINGS
   # while the other settings come from the configuration file. To read sasl.password or sasl.oauthbearer.client.secret from a
   # separate file, use the value file:PATH. That file is reread every second.
-  # Range: a map of NAME: VALUE (the value ~ removes a setting), or NAME=VALUE, one per line. Default: not set. Flag:
+  # Range: a YAML map (set a value to `~` to remove that setting), or one NAME=VALUE per line. Default: not set. Flag:
   # --kafka-setting.
   settings: ~
 
@@ -397,11 +397,11 @@ sinks:
   # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB. Flag: --sink-buffer.
   buffer: 64MiB
 
-  # Retention of the Parquet files that sinks write to the object store, based on the date in their path.
+  # How long to keep the Parquet files that sinks write to the object store, based on the date in their path.
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-files.
   keep_files: forever
 
-  # Retention of sink dead letters. Expired dead letters can no longer be replayed.
+  # How long to keep sink dead letters. Expired dead letters can no longer be replayed.
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-dead-letters.
   keep_dead_letters: forever
 

@@ -370,7 +370,7 @@ type KeyColumn struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Values []string               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
 	// The indexes of the rows in which this key is null. For these rows, views that use the key return NOT_FOUND. Each
-	// null row still needs a placeholder in `values`. Choose a placeholder that matches no entity, because nodes of
+	// null row still needs a placeholder in `values`. Choose a placeholder that matches no entity, because nodes running
 	// earlier releases treat it as a real key.
 	Nulls         []uint32 `protobuf:"varint,3,rep,packed,name=nulls,proto3" json:"nulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -434,7 +434,7 @@ type GetFeaturesRequest struct {
 	// keys. Set either `entities` or `keys`. If none of the views has join keys, you can leave both fields empty. The
 	// reply then contains one value per feature.
 	Entities []*EntityKey `protobuf:"bytes,1,rep,name=entities,proto3" json:"entities,omitempty"`
-	// Names of feature views. Set one of `views`, `service` and `features`.
+	// Names of feature views. Set one of `views`, `service` or `features`.
 	Views []string `protobuf:"bytes,2,rep,name=views,proto3" json:"views,omitempty"`
 	// The name of a feature service.
 	Service string `protobuf:"bytes,3,opt,name=service,proto3" json:"service,omitempty"`
@@ -449,8 +449,8 @@ type GetFeaturesRequest struct {
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// The maximum acceptable staleness of the state (see `staleness_micros`). State within this limit is served
 	// immediately, even while the node is catching up after startup. If the state is too stale, the call waits until the
-	// state is fresh enough or the deadline expires. If this field is absent, staleness is not limited, but reads are
-	// monotonic: the node never serves older state than it served before.
+	// state is fresh enough or the deadline expires. If this field is absent, there is no staleness limit, but reads are
+	// monotonic: the node never serves state that is older than what it has already served.
 	MaxStalenessMicros *int64 `protobuf:"varint,7,opt,name=max_staleness_micros,json=maxStalenessMicros,proto3,oneof" json:"max_staleness_micros,omitempty"`
 	// The join key values, with one named column per join key. All columns must have the same length. Each view uses only
 	// the columns that it needs, so the views can have different entity types. The reply treats each row as one entity.
@@ -461,21 +461,21 @@ type GetFeaturesRequest struct {
 	// Return vectors in `FeatureColumn.vectors`. Otherwise, vectors are returned as lists in `mixed`, which takes about
 	// three times as much space.
 	PackedVectors bool `protobuf:"varint,10,opt,name=packed_vectors,json=packedVectors,proto3" json:"packed_vectors,omitempty"`
-	// Return the values in the reply's `packed` field instead of in `features`. Nodes of earlier releases ignore this
-	// option.
+	// Return the values in the reply's `packed` field instead of in `features`. Nodes running earlier releases ignore
+	// this option.
 	Packed bool `protobuf:"varint,11,opt,name=packed,proto3" json:"packed,omitempty"`
 	// If you have cached the `columns` of an earlier packed reply, set this field to that reply's `layout`. If the layout
 	// is unchanged, the reply omits `columns`.
 	KnownLayout uint64 `protobuf:"fixed64,12,opt,name=known_layout,json=knownLayout,proto3" json:"known_layout,omitempty"`
 	// Marks the read as a test or an inspection. `Admin.GetUsage` does not report such reads.
 	IsProbe bool `protobuf:"varint,13,opt,name=is_probe,json=isProbe,proto3" json:"is_probe,omitempty"`
-	// An id of up to 128 bytes that identifies this call in the decision log, which records the values that were served
-	// for `service`. If you set this id, do not hedge the call by sending a second copy to another node.
+	// Identifies this call in the decision log, which records the values returned for the requested `service`. The id can
+	// be up to 128 bytes long. If you set this id, do not hedge the call by sending a second copy to another node.
 	DecisionId string `protobuf:"bytes,14,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
 	// The row number that the decision log assigns to this call's first row. Set this field if you split the rows of one
 	// decision across several calls.
 	FirstRow uint32 `protobuf:"varint,15,opt,name=first_row,json=firstRow,proto3" json:"first_row,omitempty"`
-	// Include `spine` in the reply. Nodes of earlier releases ignore this option.
+	// Include `spine` in the reply. Nodes running earlier releases ignore this option.
 	WithSpine     bool `protobuf:"varint,16,opt,name=with_spine,json=withSpine,proto3" json:"with_spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1189,9 +1189,10 @@ type RequestColumn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name as it is declared in the view, without the `request.` prefix.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Absent if no entity has a value. A number may use any numeric kind and is rounded half to even to the declared
-	// scale. A timestamp may also be an integer of milliseconds since 1970. Text is parsed as the declared type: digits,
-	// RFC 3339, `true` or `false`.
+	// If no entity has a value, none of these fields is set. You can send a number in any of the numeric fields. The
+	// number is rounded to the declared scale, with ties rounded to even. You can also send a timestamp in `ints`, as
+	// milliseconds since the Unix epoch. Text is parsed according to the declared type: use digits for a number, RFC 3339
+	// for a timestamp, and `true` or `false` for a boolean.
 	//
 	// Types that are valid to be assigned to Values:
 	//
@@ -1378,7 +1379,7 @@ type FeatureColumn struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	View    string                 `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
 	Feature string                 `protobuf:"bytes,2,opt,name=feature,proto3" json:"feature,omitempty"`
-	// Absent if no entity has a value.
+	// If no entity has a value, none of these fields is set.
 	//
 	// Types that are valid to be assigned to Values:
 	//
@@ -1398,8 +1399,8 @@ type FeatureColumn struct {
 	// Bit 3: there is no value. See `statuses` for the reason, and ignore the item in `values`.
 	Flags []uint32 `protobuf:"varint,8,rep,packed,name=flags,proto3" json:"flags,omitempty"`
 	// The feature's type. The reply to a push always includes this field. The reply to a read includes it if the read
-	// involves `keys`, a table, a joined view or timestamps. In both cases, the type is set even if no entity has a
-	// value. Timestamp values are returned in `ints`.
+	// involves `keys`, a table, a joined view or timestamps. These rules apply even if no entity has a value. Timestamp
+	// values are returned in `ints`.
 	Type          *DataType `protobuf:"bytes,11,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1958,10 +1959,10 @@ type PushRequest struct {
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
 	// The record key, which determines the partition. If your producers set their own record keys, use the same key here,
-	// so that duplicates of an event reach the same partition. By default, the node uses the event's join key in the
-	// oldest view that accepts the event. At format level 5 and above, the default is different for a source with an
-	// `event_id`. For such a source, the key comes from the oldest view that has join keys, even if that view filters out
-	// the event. If the event's join key is null, the node uses the event id instead.
+	// so that duplicates of an event reach the same partition. By default, the node finds the oldest view that accepts
+	// the event, and uses the event's value for that view's join key. At format level 5 and above, the default is
+	// different for a source with an `event_id`. For such a source, the key comes from the oldest view that has join
+	// keys, even if that view filters out the event. If the event's join key is null, the node uses the event id instead.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.
 	Views []string `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`
@@ -1974,7 +1975,7 @@ type PushRequest struct {
 	// The record headers. Requires format level 2.
 	Headers []*Header `protobuf:"bytes,7,rep,name=headers,proto3" json:"headers,omitempty"`
 	// For a table: append a tombstone for `key` instead of a payload. A push to a table does not accept `views` and
-	// returns no token. To wait until the record is served, call `Tables.SyncTable`.
+	// returns no token. To wait until reads include the record, call `Tables.SyncTable`.
 	Delete bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
 	// Return all requested views, even those that do not accept the event (for example, because of a `where` filter). The
 	// join keys for these views are read from the event's fields. If the source has no field for one of these keys, the
@@ -2175,7 +2176,7 @@ type PushResponse struct {
 	// report each name only once.
 	OmittedViews []string `protobuf:"bytes,10,rep,name=omitted_views,json=omittedViews,proto3" json:"omitted_views,omitempty"`
 	// Confirms that all requested views were returned, because `PushRequest.all_features` or `push_returns: all` was set.
-	// Nodes of earlier releases ignore `PushRequest.all_features`, and never set this field.
+	// Nodes running earlier releases ignore `PushRequest.all_features`, and never set this field.
 	AllFeatures   bool `protobuf:"varint,11,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2683,9 +2684,9 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If the caller's rights are limited, the description contains only the objects that the caller is allowed to see.
-	// For example, the source of a visible view may be listed with only its id and name. Similarly, a joined view may be
-	// listed without the views that it reads.
+	// If the caller has access to only some objects, the description contains only the objects that the caller is allowed
+	// to see. For example, the source of a visible view may be listed with only its id and name. Similarly, a joined view
+	// may be listed without the views that it reads.
 	Description *Description `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	// The version of the definitions. If a read returns a different control index, this description is outdated.
 	ControlIndex uint64 `protobuf:"varint,2,opt,name=control_index,json=controlIndex,proto3" json:"control_index,omitempty"`
@@ -2987,7 +2988,8 @@ func (x *NamedMetadata) GetMetadata() *Metadata {
 
 type SourceDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The source id. In a token, each partition of this source has the key (id x 2^20) + partition number.
+	// The source id. In a token's `offsets` map, the key for each of this source's partitions is (id x 2^20) + partition
+	// number.
 	Id   uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The fields that are read from records. Computed fields are omitted.
@@ -3491,8 +3493,8 @@ type TypedName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Type  *DataType              `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// The name of the sequence that this field belongs to. For a request value, the name of the list of records that the
-	// field belongs to. Empty if the field is not part of a sequence or list.
+	// The name of the sequence that this field belongs to. If the field is a request value in a list of records, this is
+	// the name of that list. Empty if the field is not part of a sequence or list.
 	Sequence      string    `protobuf:"bytes,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Metadata      *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -9,7 +9,11 @@ RISKS = ("REPLICA IDENTITY FULL", "unavailable.value.placeholder")
 
 
 def definitions(*topics):
-    fields = {"id": {"from": "key", "type": "text"}, "title": {"type": "text"}, "taste": {"type": "vector(3)"}}
+    fields = {
+        "id": {"from": "key", "type": "text"},
+        "title": {"path": "title", "type": "text"},
+        "taste": {"path": "taste", "type": "vector(3)"},
+    }
     table = {"entity": "item", "format": "json", "fields": fields}
     tables = {topic: table | {"kafka": {"topic": topic}} for topic in topics}
     document = {"project": "shop", "entities": {"item": {"join_keys": ["id"]}}, "tables": tables}

@@ -112,9 +112,11 @@ tables:
 
 #[test]
 fn risks_that_depend_on_the_producer_are_mentioned_when_a_change_introduces_them() {
-    let number = items_table("price: { type: float }");
-    let text = items_table("price: { type: float }, title: { type: text }");
-    let array = items_table("price: { type: float }, title: { type: text }, taste: { type: vector(3) }");
+    let number = items_table("price: { path: a, type: float }");
+    let text = items_table("price: { path: a, type: float }, title: { path: b, type: text }");
+    let array = items_table(
+        "price: { path: a, type: float }, title: { path: b, type: text }, taste: { path: taste, type: vector(3) }",
+    );
 
     assert!(warnings(&array).is_empty());
     assert!(change_warnings(None, &number).is_empty());

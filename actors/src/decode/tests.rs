@@ -105,7 +105,7 @@ fn event_times_are_read_or_explained() {
         (2, "v, pattern: '%Y%m%d%H%M%S', zone: UTC", "20260115120000", NOON),
         (2, "v, pattern: '%F', zone: UTC", r#""2026-02-30""#, "does not match the pattern"),
         (1, "v.at", r#""{\"at\":1}""#, "`v` is a string that contains JSON; reading: 2"),
-        (1, "'$.v[0].at'", r#"[{"at":1}]"#, r#"has it as path: ["v", 0, "at"]"#),
+        (1, "'$.v[0].at'", r#"[{"at":1}]"#, r#"use path: ["v", 0, "at"]"#),
         (1, "at", r#"{"at":1}"#, "did you mean path: v.at?"),
     ];
     for (reading, time, value, want) in cases {

@@ -136,8 +136,8 @@ fn number_inside_a_column_gets_the_warning_about_the_placeholder() {
 
 #[test]
 fn change_reports_only_the_warnings_that_it_introduces() {
-    let right = items_table("price: { path: a, type: float }");
-    let wrong = items_table("price: { path: $.a, type: float }");
+    let right = items_table("title: { path: a, type: text }");
+    let wrong = items_table("title: { path: $.a, type: text }");
 
     assert!(matches!(&change_warnings(Some(&right), &wrong)[..], [only] if only.contains("not JSONPath")));
     assert!(change_warnings(Some(&wrong), &wrong).is_empty());

@@ -144,12 +144,16 @@ def test_rounding_is_reported_but_not_the_error_of_doubles(servers):
     node = start(servers, content)
     event = json.dumps({"user_id": "u1", "shop_id": "s1", "amount": 0.004, "ts": NOON})
     for _ in range(2):
-        assert "amount: 1 of 1 values were rounded (1 of them to zero)" in node.command("push", "payments", event).stderr
+        assert (
+            "amount: 1 of 1 values were rounded (1 of them to zero)" in node.command("push", "payments", event).stderr
+        )
     until("the status counts both", lambda: f"payments: {report}" in node.status()["input_problems"])
     assert node.metric("featuregrid_fields_rounded_total") == 2
 
 
-@pytest.mark.parametrize(("view", "state"), [({}, "is NOT_FOUND for every"), ({"missing": "empty"}, "has no events for any")])
+@pytest.mark.parametrize(
+    ("view", "state"), [({}, "is NOT_FOUND for every"), ({"missing": "empty"}, "has no events for any")]
+)
 def test_empty_training_set_names_its_cause(servers, view, state):
     def warning(events=CLEAN, spine=SPINE, **options):
         said = train(servers, definitions(**view), events, spine, **options)[1].stderr

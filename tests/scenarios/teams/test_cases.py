@@ -77,7 +77,9 @@ def cases_of(example):
 
 
 def test_examples_of_values_in_the_reference_pass_as_cases(servers):
-    head = re.search(r"```yaml\n(.*?)```", section("docs/reference/notation.md", "Examples that check values"), re.DOTALL)[1]
+    head = re.search(
+        r"```yaml\n(.*?)```", section("docs/reference/notation.md", "Examples that check values"), re.DOTALL
+    )[1]
     book = "".join(page.read_text() for page in DOCS.glob("reference/*.md"))
     count = 0
     for example in re.findall(r"^```example\n(.*?)^```", book, re.DOTALL | re.MULTILINE):

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+
 from servers import WAIT
 
 RISKS = ("REPLICA IDENTITY FULL", "unavailable.value.placeholder")

@@ -10,7 +10,7 @@ use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKin
 use crate::plan::sink::SinkDestination;
 use crate::plan::{
     ConstantValue, ErrorPolicy, FeaturePlan, FieldPlan, FieldSlot, JoinKey, MissingPolicy, ObjectKind, Operator,
-    PathStep, Plan, RecordPart, ServiceResult, SourcePlan, TimeUnit, ViewPlan,
+    PathStep, Plan, RecordPart, ServiceResult, SourcePlan, TimeUnit, ViewPlan, copy_warnings,
 };
 
 /// The fields in which Debezium, a change data capture tool, writes the time of a change or snapshot.
@@ -49,7 +49,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
 pub fn change_warnings(old: Option<&Plan>, new: &Plan) -> Vec<String> {
     let all = |plan: &Plan| -> BTreeSet<String> {
         let of_producers = row_topics(plan).flat_map(|source| omitted_arrays(source).chain(custom_placeholder(source)));
-        warnings(plan).into_iter().chain(of_producers).collect()
+        warnings(plan).into_iter().chain(copy_warnings(plan)).chain(of_producers).collect()
     };
     let mut found = &all(new) - &old.map(all).unwrap_or_default();
     found.extend(deprecated_uses(new));

@@ -23,7 +23,7 @@ use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionS
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{BackfillPlan, ObjectKind, ObjectScope, Plan, copy_warnings};
+use featuregrid_protocol::plan::{BackfillPlan, ObjectKind, ObjectScope, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
@@ -258,8 +258,6 @@ impl ApplyAttempt<'_> {
     fn add_warnings(self, planned: &mut PlannedChange, must_wait: bool) {
         let Self { request, served, .. } = self;
         planned.warnings.extend(definition::change_warnings(Some(served), &planned.target));
-        let known = copy_warnings(served);
-        planned.warnings.extend(copy_warnings(&planned.target).into_iter().filter(|warning| !known.contains(warning)));
         if !request.only {
             for owner in definition::removed_owners(served, &planned.target) {
                 planned

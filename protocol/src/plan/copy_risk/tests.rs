@@ -1,7 +1,7 @@
 //! Checks the risk of each kind of source and lookup.
 
 use super::*;
-use crate::definition::compile;
+use crate::definition::{change_warnings, compile};
 use crate::ids::ControlIndex;
 
 const USUAL: &str = "event_timestamp: ts, event_id: id";
@@ -80,4 +80,14 @@ fn input_matters_if_it_decides_the_key_or_the_filter_and_can_change() {
         assert_eq!(copy_warnings(&plan).len(), usize::from(input.is_some()), "{view}");
     }
     assert!(copy_warnings(&plan("event_timestamp: ts", "entity: city")).is_empty());
+}
+
+#[test]
+fn only_the_change_that_introduces_a_changing_key_warns_about_it() {
+    let stable = plan(USUAL, "entity: user");
+    let changing = plan(USUAL, "entity: city");
+    let warns = |old, new| change_warnings(old, new).concat().contains("despite its `event_id`");
+    assert!(warns(None, &changing));
+    assert!(warns(Some(&stable), &changing));
+    assert!(!warns(Some(&changing), &changing));
 }

@@ -7,8 +7,6 @@ import pytest
 from forms import sizes
 from servers import ROOT, featuregrid, json_lines, result_of
 
-pytestmark = pytest.mark.quick
-
 # Situations that the scenarios must reach.
 MARKS = """nacks stale_generation_frames misrouted_reads owner_changes activations recorded parts_removed unknown_applied
 unknown_lost drops shard_restarts leases_removed"""
@@ -29,6 +27,7 @@ def test_no_scenario_violates_an_invariant(seeds):
     assert all(result["cas"].values())
 
 
+@pytest.mark.quick
 def test_recovery_meets_every_outcome_of_a_conditional_write(seeds):
     result = result_of("sim", "run", "durable", "--seeds", seeds)
     assert result["violations"] == 0
@@ -42,11 +41,13 @@ def test_sinks_deliver(seeds):
     assert all(result["marks"][it] > 0 for it in ("sink_fetches", "sink_corrections", "sink_records_fenced"))
 
 
+@pytest.mark.quick
 def test_no_node_continues_in_a_log_that_was_cut():
     result = result_of("sim", "run", "truncation", "--seeds", "0..40")
     assert result["violations"] == 0 and result["marks"]["halts"] > 0 and result["marks"]["mismatches"] > 0
 
 
+@pytest.mark.quick
 def test_derived_values_are_right_or_flagged_until_their_repair():
     """Every third seed loses all notices of new bundles."""
     marks = """added_sources format_changes refills repairs zombie_appends replays_of_late replays_of_rejected
@@ -56,6 +57,7 @@ def test_derived_values_are_right_or_flagged_until_their_repair():
     assert result["violations"] == 0 and result["marks"].keys() >= set(marks.split())
 
 
+@pytest.mark.quick
 @sizes("seeds", "0..8", soak="0..300")
 def test_erased_keys_do_not_return(seeds):
     marks = "erasures backfills_switched parts_searched evicted_at_erasure rewritten_records backfill_remains"
@@ -63,16 +65,19 @@ def test_erased_keys_do_not_return(seeds):
     assert result["violations"] == 0 and result["marks"].keys() >= set(marks.split())
 
 
+@pytest.mark.quick
 @sizes("seeds", "0..10", soak="0..300")
 def test_resumed_sources_are_right_or_flagged(seeds):
     result = result_of("sim", "run", "sources", "--seeds", seeds)
     assert result["violations"] == 0 and result["marks"].keys() >= {"stops", "mirrors", "gaps"}
 
 
+@pytest.mark.quick
 def test_node_fences_its_earlier_process_after_a_late_renewal():
     assert result_of("sim", "run", "sources", "--seeds", "288..289")["violations"] == 0
 
 
+@pytest.mark.quick
 @sizes("seeds", "0..10", soak="0..300")
 def test_replaced_source_counts_each_event_once(seeds):
     result = result_of("sim", "run", "replacement", "--seeds", seeds)
@@ -80,10 +85,12 @@ def test_replaced_source_counts_each_event_once(seeds):
     assert result["violations"] == 0 and result["marks"].keys() >= marks
 
 
+@pytest.mark.quick
 def test_exactly_once_sink_continues_after_a_restore():
     assert result_of("sim", "run", "restore", "--seeds", "0..300")["violations"] == 0
 
 
+@pytest.mark.quick
 def test_equal_seeds_give_equal_traces():
     once, twice = (result_of("sim", "run", "all", "--seeds", "0..3")["trace_hash"] for _ in range(2))
     assert once == twice
@@ -112,12 +119,14 @@ def test_mutation_is_found_among_1000_seeds(report, mutation):
     report(median_seed=result["median_seed"])
 
 
+@pytest.mark.quick
 def test_random_definitions_cover_the_operators():
     result = result_of("sim", "windows", "--compare", 300_000, "--seed", 1)
     assert result["compared"] >= 300_000 and result["differing"] == 0
     assert len(result["drawn"]["operators"]) >= 60 and result["drawn"]["events"]["restores from bytes"] > 50
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("moves, processes", [(0, 3), pytest.param(1, 2, marks=pytest.mark.soak)])
 def test_no_sequence_of_ownership_changes_has_two_owners(moves, processes):
     result = result_of("sim", "model", "--troubles", 1, "--moves", moves, "--processes", processes)
@@ -125,6 +134,7 @@ def test_no_sequence_of_ownership_changes_has_two_owners(moves, processes):
 
 
 # Each with the smallest size at which the model finds it.
+@pytest.mark.quick
 @pytest.mark.parametrize(
     "mutation, moves, processes, level",
     [
@@ -146,6 +156,7 @@ def test_model_finds_a_mutation(mutation, moves, processes, level):
     assert json_lines(done.stdout)[-1]["violations"] == 1
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("file", sorted(ROOT.glob("tests/data/golden/windows.*.jsonl")), ids=lambda file: file.name)
 def test_golden_file_holds(file):
     featuregrid("sim", "golden", "--check", file)

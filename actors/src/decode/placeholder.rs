@@ -3,8 +3,11 @@
 //!
 //! A field is *unavailable* if the placeholder is at its path, or anywhere along that path.
 
+use std::sync::LazyLock;
+
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, FieldSlot, ListType, PathStep, RecordPart, SourcePlan};
+use memchr::memmem::Finder;
 use serde_json::Value;
 
 use super::field::DecodedField;
@@ -46,6 +49,19 @@ pub(super) fn may_have_placeholder(payload: &[u8]) -> bool {
         _ => false,
     })
 }
+
+/// Whether `record` is an event that contains the placeholder's text in any column. Only rows have a previous version
+/// that can supply the value. This runs for every event, so it does not look for the rarer forms.
+#[inline]
+#[must_use]
+pub fn is_event_with_placeholder(source: &SourcePlan, record: &RawRecord<'_>) -> bool {
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(UNAVAILABLE));
+    let reads_events = !source.has_table_log() && !source.is_derived();
+    reads_events && record.payload.is_some_and(|payload| FINDER.find(payload).is_some())
+}
+
+/// The warning for a record that [`is_event_with_placeholder`].
+pub const PLACEHOLDER_IN_EVENT: &str = "Debezium has replaced an unchanged large value with `__debezium_unavailable_value`, and a field that reads this column gets that text or null; set REPLICA IDENTITY FULL on the database table, or read the topic as a table or with `row_key`";
 
 /// Whether `value` is the placeholder in any of its forms.
 #[must_use]

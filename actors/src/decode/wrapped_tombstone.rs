@@ -1,15 +1,20 @@
-//! Recognizes `{"schema": ..., "payload": null}`, which Kafka Connect's JSON converter writes for a null value that has
-//! a schema. Debezium's flattening transformation publishes a delete in this form, instead of a tombstone.
+//! Recognizes what Kafka Connect's JSON converter writes for a null value that has a schema: the envelope
+//! `{"schema": ..., "payload": null}`, or just `null` with `schemas.enable=false`. Debezium's flattening transformation
+//! publishes a delete in this form, instead of a tombstone.
 
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::plan::{RecordFormat, SourcePlan};
 use serde_json::{Map, Value};
 
 use super::record::RawRecord;
 
-/// Whether `payload` is Kafka Connect's envelope with a null payload.
+/// Whether `payload` is JSON's `null`, or Kafka Connect's envelope with a null payload.
 #[must_use]
 pub fn is_wrapped_tombstone(payload: &[u8]) -> bool {
+    payload.trim_ascii() == b"null" || is_null_envelope(payload)
+}
+
+fn is_null_envelope(payload: &[u8]) -> bool {
     // The null is the first or the last member, so other records need no parsing.
     let compact = || payload.iter().filter(|byte| !byte.is_ascii_whitespace());
     let [first, last] = [br#"{"payload":null"#, br#""payload":null}"#];
@@ -27,9 +32,11 @@ impl RawRecord<'_> {
     /// `row_key`. Never apply this to a table log, whose records must decode as they did at their load.
     #[must_use]
     pub fn unwrap_tombstone(&self, source: &SourcePlan) -> Self {
+        // In other formats, `null` can be the text of a row.
+        let is_null = if source.format == RecordFormat::Json { is_wrapped_tombstone } else { is_null_envelope };
         let is_tombstone = source.has_row_topic()
             && source.level >= FormatLevel::WRAPPED_TOMBSTONES
-            && self.payload.is_some_and(is_wrapped_tombstone);
+            && self.payload.is_some_and(is_null);
         Self { payload: self.payload.filter(|_| !is_tombstone), ..*self }
     }
 }
@@ -39,8 +46,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_envelope_with_a_null_payload_is_a_tombstone() {
+    fn only_null_and_an_envelope_with_a_null_payload_are_tombstones() {
         for (json, expected) in [
+            ("null", true),
+            ("null\n", true),
+            (r#""null""#, false),
             (r#"{"schema":{"type":"struct"},"payload":null}"#, true),
             (r#" { "payload": null, "schema": null } "#, true),
             (r#"{"schema":{"type":"struct"},"payload":{"payload":null}}"#, false),

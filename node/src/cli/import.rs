@@ -490,7 +490,7 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
 /// `lateness` of the files is uncertain, because delayed events of that period may have arrived after the export.
 ///
 /// For example, the topic lacks events up to 08:00, the files end at 12:00, and `lateness` is one hour. Any time after
-/// 08:00 and up to 11:00 is then safe, and 12:00 only if the files have all delayed events.
+/// 08:00 and up to 11:00 is then safe, and 12:00 only if no delayed event is missing from the files.
 fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Span) {
     let Some((oldest, newest)) = counts.times else { return };
     // The topic may lack events up to `after`, and the files cover the time up to `latest` at best.
@@ -504,7 +504,9 @@ fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Sp
             "no --until is safe, because the topic may lack events up to {after}; export files that reach further"
         );
     }
-    say!("--until is safe up to {latest} if the files have all delayed events (allowed_lateness is {lateness})");
+    say!(
+        "--until is safe up to {latest} if no delayed event is missing from the files (allowed_lateness is {lateness})"
+    );
 }
 
 fn show_effects(counts: &ImportCounts, checked: &ImportResponse) {

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use super::omitted_values::{custom_placeholder, omitted_arrays, reads_debezium_fields, row_topics};
+use super::omitted_values::{
+    custom_placeholder, omitted_arrays, omitted_from_events, reads_debezium_fields, row_topics,
+};
 use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType};
 use crate::plan::sink::SinkDestination;
 use crate::plan::{
@@ -49,11 +51,23 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
 pub fn change_warnings(old: Option<&Plan>, new: &Plan) -> Vec<String> {
     let all = |plan: &Plan| -> BTreeSet<String> {
         let of_producers = row_topics(plan).flat_map(|source| omitted_arrays(source).chain(custom_placeholder(source)));
-        warnings(plan).into_iter().chain(copy_warnings(plan)).chain(of_producers).collect()
+        warnings(plan)
+            .into_iter()
+            .chain(copy_warnings(plan))
+            .chain(of_producers)
+            .chain(omitted_from_events(plan))
+            .collect()
     };
     let mut found = &all(new) - &old.map(all).unwrap_or_default();
     found.extend(deprecated_uses(new));
     found.into_iter().collect()
+}
+
+/// The sources and tables that the definitions declare, without the derived sources. A plan also keeps removed ones.
+pub(super) fn declared_sources(plan: &Plan) -> impl Iterator<Item = &SourcePlan> {
+    let is_of_events = |source: &&SourcePlan| !source.has_table_log() && !source.is_derived();
+    let of_rows = plan.tables().map(|table| plan.source_of(table));
+    plan.sources.iter().filter(is_of_events).chain(of_rows).filter(|source| !source.has_ended())
 }
 
 /// Warns about the fields that a view uses as numbers although they have no declared type.
@@ -74,7 +88,7 @@ fn add_untyped_numbers(source: &SourcePlan, view: &ViewPlan, found: &mut BTreeSe
 
 /// Warns about paths such as `$.user.id`, in which `$` is taken as the name of a member.
 fn add_json_paths(plan: &Plan, found: &mut BTreeSet<String>) {
-    for source in plan.sources.iter().filter(|source| !source.is_derived() && !source.has_ended()) {
+    for source in declared_sources(plan) {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
                 && root == "$"
@@ -93,7 +107,7 @@ fn add_json_paths(plan: &Plan, found: &mut BTreeSet<String>) {
 
 /// Warns about a `zone` on a field whose times are probably numbers. Without `local`, numbers are in UTC.
 fn add_ignored_zones(plan: &Plan, found: &mut BTreeSet<String>) {
-    for source in plan.sources.iter().filter(|source| !source.is_derived() && !source.has_ended()) {
+    for source in declared_sources(plan) {
         for FieldPlan { name, rules, .. } in source.slots() {
             let Some(zone) = rules.zone.filter(|zone| zone.name() != "UTC" && !rules.is_local) else { continue };
             let has_numbers = match rules.unit {

@@ -103,7 +103,7 @@ impl FormatLevel {
     pub const LOOKUP_CUTOFFS: Self = Self::FIVE;
     /// A table or a source with `row_key` has partial coverage if retention has deleted records that were never loaded.
     pub const LOST_ROWS: Self = Self::FIVE;
-    /// In the topic of a table, Kafka Connect's envelope with a null payload is a tombstone.
+    /// In the topic of a table, JSON's `null` and Kafka Connect's envelope with a null payload are tombstones.
     pub const WRAPPED_TOMBSTONES: Self = Self::FIVE;
     /// An update of Maxwell or AWS DMS that changes a row's key deletes the row under its old key.
     pub const IMPLIED_DELETES: Self = Self::FIVE;

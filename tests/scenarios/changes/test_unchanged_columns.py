@@ -269,9 +269,23 @@ def test_row_from_before_the_upgrade_is_retracted_as_it_was_added(servers):
     assert node.metric("featuregrid_retractions_unmatched_total") == 0
 
 
-def test_flattened_delete_deletes_the_row(servers):
+@pytest.mark.parametrize("delete", [FLATTENED_DELETE, None], ids=["with_schema", "without_schema"])
+def test_flattened_delete_deletes_the_row(servers, kafka, delete):
+    topic = Topic(kafka, 1, name="orders")
+    topic.produce([as_json(order("c1", WHOLE))], key="1")
+    node = start(servers, "--brokers", kafka.address)
+    sync(node)
+    assert read(node, "bought", customer_id="c1") == BOUGHT
+    topic.produce([as_json(delete)], key="1")
+    sync(node)
+    assert read(node, "latest", id=1)["total"] == read(node, "bought", customer_id="c1")["by_app"] == "NOT_FOUND"
+    assert node.total("dead_lettered") == 0
+
+
+@pytest.mark.parametrize("delete", [FLATTENED_DELETE, None], ids=["with_schema", "without_schema"])
+def test_pushed_flattened_delete_deletes_the_row(servers, delete):
     node = start(servers)
-    push(node, order("c1", WHOLE), FLATTENED_DELETE)
+    push(node, order("c1", WHOLE), delete)
     assert read(node, "latest", id=1)["total"] == read(node, "bought", customer_id="c1")["by_app"] == "NOT_FOUND"
     assert node.total("dead_lettered") == 0
 

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from servers import WAIT
+from kafka_topics import millis
+from servers import WAIT, featuregrid, until
 
 RISKS = ("REPLICA IDENTITY FULL", "unavailable.value.placeholder")
 
@@ -42,3 +43,44 @@ def test_first_start_restart_and_apply_each_warn_about_the_new_topic(servers):
     said = applied.stdout + applied.stderr
     assert sorted(risks_of("third", said)) == sorted(RISKS)
     assert risks_of("first", said) == []
+
+
+def test_removed_table_does_not_silence_the_warnings_about_its_topic(servers):
+    file = servers.write("definitions.yaml", definitions("first", "second"))
+    node = servers.node("--definitions", file, "--ranges", 2).ready()
+    node.command("apply", servers.write("without.yaml", definitions("first")), "--yes", *WAIT)
+
+    planned = node.command("plan", file, check=False)
+    assert sorted(risks_of("second", planned.stdout + planned.stderr)) == sorted(RISKS)
+
+
+EVENTS = """
+project: shop
+entities: { document: { join_keys: [id] } }
+sources:
+  changes:
+    kafka: { topic: documents }
+    format: json
+    event_timestamp: ts
+    fields: { id: id, body: { path: body, type: text } }
+feature_views:
+  latest: { entity: document, source: changes, features: { body: { last: body, window: lifetime } } }
+"""
+
+
+def test_placeholder_in_an_event_is_reported_by_the_node_and_offline(servers):
+    file = servers.write("definitions.yaml", EVENTS)
+    events = [{"id": "d1", "ts": millis(), "body": body} for body in ("a", "b", "__debezium_unavailable_value")]
+    node = servers.node("--definitions", file, "--ranges", 2).ready()
+
+    def problems():
+        return str(node.status()["input_problems"])
+
+    for event in events:
+        assert "REPLICA IDENTITY FULL" not in problems()
+        node.command("push", "changes", json.dumps(event))
+    until("the status names the placeholder", lambda: "REPLICA IDENTITY FULL" in problems())
+
+    spine = servers.write_lines("spine.jsonl", [{"id": "d1", "as_of": "2100-01-01T00:00:00Z"}])
+    done = featuregrid("eval", file, "--events", servers.write_lines("events.jsonl", events), "--spine", spine)
+    assert "REPLICA IDENTITY FULL" in done.stderr

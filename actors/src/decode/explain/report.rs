@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::Xxh3Builder;
 
 use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
+use crate::decode::placeholder::{PLACEHOLDER_IN_EVENT, is_event_with_placeholder};
 use crate::decode::record::{ParsedRecord, RawRecord, RecordOutcome};
 use crate::decode::record_decoder::RecordDecoder;
 
@@ -38,6 +39,8 @@ pub struct InputReport {
     implausible: (u64, Cow<'static, str>),
     /// For each source, its first tombstone, if a user may expect it to delete something.
     tombstones: BTreeMap<SourceId, Option<String>>,
+    /// For each source, a warning about its first event that contains Debezium's placeholder.
+    placeholders: BTreeMap<SourceId, String>,
     schemas: SchemaComparison,
 }
 
@@ -131,7 +134,7 @@ impl InputReport {
         }
     }
 
-    /// Counts the outcome, and notes a missing `explode` list, an implausible time or a tombstone.
+    /// Counts the outcome, and notes a missing `explode` list, an implausible time, a tombstone or a placeholder.
     fn add_outcome(
         &mut self,
         decoder: &RecordDecoder,
@@ -160,6 +163,9 @@ impl InputReport {
         if outcome == RecordOutcome::Tombstone {
             let explain = || explainer.explain_tombstone().map(|text| format!("{}: {text}", place()));
             self.tombstones.entry(source).or_insert_with(explain);
+        }
+        if outcome.is_accepted() && is_event_with_placeholder(decoder.source_plan(), record) {
+            self.placeholders.entry(source).or_insert_with(|| format!("{}: {PLACEHOLDER_IN_EVENT}", place()));
         }
     }
 
@@ -216,6 +222,9 @@ impl InputReport {
         for (source, first) in later.tombstones {
             self.tombstones.entry(source).or_insert(first);
         }
+        for (source, first) in later.placeholders {
+            self.placeholders.entry(source).or_insert(first);
+        }
 
         self.records += later.records;
         self.routed += later.routed;
@@ -257,6 +266,7 @@ impl InputReport {
             .chain(self.missing_lists().cloned())
             .chain(self.unseen.values().flatten().map(|(_, message)| message.clone()))
             .chain(self.tombstones.values().flatten().cloned())
+            .chain(self.placeholders.values().cloned())
             .chain(self.schemas.lines().cloned())
             .collect()
     }

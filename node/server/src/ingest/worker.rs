@@ -449,7 +449,7 @@ impl IngestWorker {
                 let record_decoder = decoder.record_decoder();
                 let Some(outcome) = outcome else { return };
                 // The sampler selects every late or unusable record, and some others to check for input problems.
-                let is_selected = state.sampler.selects(record_decoder, record.offset, outcome);
+                let is_selected = state.sampler.selects(record_decoder, &record, outcome);
                 if !is_selected {
                     return;
                 }

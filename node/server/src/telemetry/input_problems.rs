@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::decode::{
-    AbsenceReport, RawRecord, RecordDecoder, RecordOutcome, RoundingTally, SchemaComparison,
+    AbsenceReport, PLACEHOLDER_IN_EVENT, RawRecord, RecordDecoder, RecordOutcome, RoundingTally, SchemaComparison,
+    is_event_with_placeholder,
 };
 use featuregrid_base::clock;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
@@ -59,6 +60,8 @@ struct SourceProblems {
     schemas: SchemaComparison,
     /// Whether a tombstone (a record without a value) was seen. Only the first one causes a warning.
     has_tombstone: bool,
+    /// The status line about the first event that contained Debezium's placeholder.
+    placeholder: Option<String>,
     rounding: RoundingTally,
     /// The status lines that describe `rounding`.
     rounding_lines: Vec<String>,
@@ -72,14 +75,16 @@ pub struct ProblemSampler {
     next_sample: u64,
     /// Whether a tombstone has been selected since the last sample.
     has_tombstone: bool,
+    /// Whether an event with Debezium's placeholder has been selected since the last sample.
+    has_placeholder: bool,
 }
 
 impl ProblemSampler {
     #[inline]
-    pub fn selects(&mut self, decoder: &RecordDecoder, offset: u64, outcome: RecordOutcome) -> bool {
+    pub fn selects(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>, outcome: RecordOutcome) -> bool {
         let unseen = decoder.unseen_slots().len();
-        if unseen != self.unseen || offset >= self.next_sample {
-            *self = Self { unseen, next_sample: offset + SAMPLE_OFFSETS, has_tombstone: false };
+        if unseen != self.unseen || record.offset >= self.next_sample {
+            *self = Self { unseen, next_sample: record.offset + SAMPLE_OFFSETS, ..Self::default() };
             return true;
         }
 
@@ -89,6 +94,10 @@ impl ProblemSampler {
                 let is_first = !self.has_tombstone;
                 self.has_tombstone = true;
                 is_first
+            }
+            _ if !self.has_placeholder && is_event_with_placeholder(decoder.source_plan(), record) => {
+                self.has_placeholder = true;
+                true
             }
             // A fault is a field value that was needed and could not be used.
             _ => !decoder.faults().is_empty() || decoder.new_schema().is_some(),
@@ -137,6 +146,7 @@ impl InputProblems {
         let has_event = outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN;
         if has_event && is_current && decoder.erased().is_none() {
             problems.update_unseen(decoder, record);
+            problems.warn_of_first_placeholder(decoder, record);
         }
 
         problems.schemas.add(decoder);
@@ -231,7 +241,7 @@ impl InputProblems {
             }
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
-            lines.extend(problems.stopped.values().cloned().map(InputQuotation::from));
+            lines.extend(problems.stopped.values().chain(&problems.placeholder).cloned().map(InputQuotation::from));
             lines.extend(problems.schemas.lines().chain(&problems.rounding_lines).cloned().map(InputQuotation::from));
         }
         lines
@@ -277,6 +287,17 @@ impl SourceProblems {
         if let Some(text) = decoder.explainer().explain_tombstone() {
             tracing::warn!(source = decoder.source_plan().name, offset = record.offset, "{text}");
         }
+    }
+
+    fn warn_of_first_placeholder(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
+        let source = decoder.source_plan();
+        if self.placeholder.is_some() || !is_event_with_placeholder(source, record) {
+            return;
+        }
+        let partition = decoder.partition().number();
+        let line = format!("{} partition {partition} offset {}: {PLACEHOLDER_IN_EVENT}", source.name, record.offset);
+        tracing::warn!("{line}");
+        self.placeholder = Some(line);
     }
 
     /// Explains the fields that are missing from the first event, and removes each one as soon as an event contains it.

@@ -80,14 +80,14 @@ fn type_of_a_key_decides_which_texts_are_numbers() {
 }
 
 #[test]
-fn array_for_which_debezium_has_no_placeholder_gets_a_warning() {
+fn array_that_debezium_may_send_as_null_gets_a_warning() {
     for (fields, is_warned) in [
         ("taste: { path: payload.after.taste, type: vector(3) }", true),
         ("taste: { path: after.taste, type: { list: float, max: 8 } }", true),
         ("taste: { path: [after, taste, 0], type: float }", true),
         ("taste: { path: taste, type: vector(3) }, op: __op", true),
-        ("taste: { path: after.taste, type: { list: int, max: 8 } }", false),
-        ("taste: { path: [after, taste, 0], type: text }", false),
+        ("taste: { path: after.taste, type: { list: int, max: 8 } }", true),
+        ("taste: { path: [after, taste, 0], type: text }", true),
         ("taste: { path: after.taste, type: float }", false),
         ("taste: { path: taste, type: vector(3) }", false),
     ] {
@@ -131,6 +131,26 @@ fn number_inside_a_column_gets_the_warning_about_the_placeholder() {
     for (path, warned) in [("payload.after.score", 0), ("after.document.score", 1), ("document.score", 1)] {
         let table = items_table(&format!("score: {{ path: {path}, type: int }}"));
         assert_eq!(change_warnings(None, &table).len(), warned, "{path}");
+    }
+}
+
+#[test]
+fn event_source_gets_a_warning_if_it_reads_a_large_column_from_debezium() {
+    for (field, warned) in [
+        ("{ path: after.body, type: text }", 1),
+        ("{ path: after.document.score, type: int }", 1),
+        ("{ path: after.score, type: int }", 0),
+        ("{ path: body, type: text }", 0),
+    ] {
+        let events = plan(&format!(
+            "project: shop
+entities: {{ item: {{ join_keys: [id] }} }}
+sources:
+  changes: {{ kafka: {{ topic: t }}, format: json, event_timestamp: ts, fields: {{ id: {{ from: key, type: text }}, value: {field} }} }}
+feature_views:
+  latest: {{ entity: item, source: changes, features: {{ value: {{ last: value, window: 1h }} }} }}"
+        ));
+        assert_eq!(change_warnings(None, &events).len(), warned, "{field}");
     }
 }
 

@@ -370,8 +370,8 @@ type KeyColumn struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Values []string               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
 	// The indexes of the rows in which this key is null. For these rows, views that use the key return NOT_FOUND. Each
-	// null row still needs a placeholder in `values`. Choose a placeholder that matches no entity, because nodes running
-	// earlier releases treat it as a real key.
+	// null row still needs a placeholder in `values`. Choose a placeholder that matches no entity, because nodes older
+	// than release 0.2.0 ignore `nulls` and treat the placeholder as a real key.
 	Nulls         []uint32 `protobuf:"varint,3,rep,packed,name=nulls,proto3" json:"nulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -431,8 +431,8 @@ func (x *KeyColumn) GetNulls() []uint32 {
 type GetFeaturesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The entities to read, all of the same type. Each requested view must either use that entity type or have no join
-	// keys. Set either `entities` or `keys`. If none of the views has join keys, you can leave both fields empty. The
-	// reply then contains one value per feature.
+	// keys. Set either `entities` or `keys`. If none of the views has join keys, you can leave both fields empty. With
+	// both fields empty, the reply contains one value per feature.
 	Entities []*EntityKey `protobuf:"bytes,1,rep,name=entities,proto3" json:"entities,omitempty"`
 	// Names of feature views. Set one of `views`, `service` or `features`.
 	Views []string `protobuf:"bytes,2,rep,name=views,proto3" json:"views,omitempty"`
@@ -449,8 +449,9 @@ type GetFeaturesRequest struct {
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// The maximum acceptable staleness of the state (see `staleness_micros`). State within this limit is served
 	// immediately, even while the node is catching up after startup. If the state is too stale, the call waits until the
-	// state is fresh enough or the deadline expires. If this field is absent, there is no staleness limit, but reads are
-	// monotonic: the node never serves state that is older than what it has already served.
+	// state is fresh enough or the deadline expires. A read that sets this field can return older state than an earlier
+	// read did. Without this field, there is no staleness limit, and reads are monotonic: the node never serves older
+	// state than it has already served.
 	MaxStalenessMicros *int64 `protobuf:"varint,7,opt,name=max_staleness_micros,json=maxStalenessMicros,proto3,oneof" json:"max_staleness_micros,omitempty"`
 	// The join key values, with one named column per join key. All columns must have the same length. Each view uses only
 	// the columns that it needs, so the views can have different entity types. The reply treats each row as one entity.
@@ -461,7 +462,7 @@ type GetFeaturesRequest struct {
 	// Return vectors in `FeatureColumn.vectors`. Otherwise, vectors are returned as lists in `mixed`, which takes about
 	// three times as much space.
 	PackedVectors bool `protobuf:"varint,10,opt,name=packed_vectors,json=packedVectors,proto3" json:"packed_vectors,omitempty"`
-	// Return the values in the reply's `packed` field instead of in `features`. Nodes running earlier releases ignore
+	// Return the values in the reply's `packed` field instead of in `features`. Nodes older than release 0.3.0 ignore
 	// this option.
 	Packed bool `protobuf:"varint,11,opt,name=packed,proto3" json:"packed,omitempty"`
 	// If you have cached the `columns` of an earlier packed reply, set this field to that reply's `layout`. If the layout
@@ -475,7 +476,7 @@ type GetFeaturesRequest struct {
 	// The row number that the decision log assigns to this call's first row. Set this field if you split the rows of one
 	// decision across several calls.
 	FirstRow uint32 `protobuf:"varint,15,opt,name=first_row,json=firstRow,proto3" json:"first_row,omitempty"`
-	// Include `spine` in the reply. Nodes running earlier releases ignore this option.
+	// Include `spine` in the reply. Nodes older than release 0.4.0 ignore this option.
 	WithSpine     bool `protobuf:"varint,16,opt,name=with_spine,json=withSpine,proto3" json:"with_spine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1206,8 +1207,8 @@ type RequestColumn struct {
 	// 0-based indexes of the entities whose value is null. Their items in `values` are ignored.
 	Nulls []uint32 `protobuf:"varint,8,rep,packed,name=nulls,proto3" json:"nulls,omitempty"`
 	// For a list or a vector: the number of items for each entity. To send the same list for all entities, give a single
-	// number. If `lengths` is set, `values` contains the items of all lists, one list after another. Otherwise, each
-	// string in `values` is a JSON-encoded list.
+	// number. If `lengths` is set, `values` contains the items of all lists, one list after another. To send lists
+	// without `lengths`, encode each list as a JSON string in `values`.
 	Lengths []uint32 `protobuf:"varint,9,rep,packed,name=lengths,proto3" json:"lengths,omitempty"`
 	// With `lengths`: the 0-based indexes in `values` of the items that are null.
 	NullItems     []uint32 `protobuf:"varint,10,rep,packed,name=null_items,json=nullItems,proto3" json:"null_items,omitempty"`
@@ -1399,8 +1400,8 @@ type FeatureColumn struct {
 	// Bit 3: there is no value. See `statuses` for the reason, and ignore the item in `values`.
 	Flags []uint32 `protobuf:"varint,8,rep,packed,name=flags,proto3" json:"flags,omitempty"`
 	// The feature's type. The reply to a push always includes this field. The reply to a read includes it if the read
-	// involves `keys`, a table, a joined view or timestamps. These rules apply even if no entity has a value. Timestamp
-	// values are returned in `ints`.
+	// involves `keys`, a table, a joined view or timestamps. In both cases, the field is set even if no entity has a
+	// value. Timestamp values are returned in `ints`.
 	Type          *DataType `protobuf:"bytes,11,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1831,8 +1832,8 @@ type PackedFeatures struct {
 	// A bitmap of null values, starting at the lowest bit of the first byte. A value's bit number is (feature index x
 	// `entities`) + entity index. Empty if no value is null.
 	Nulls []byte `protobuf:"bytes,11,opt,name=nulls,proto3" json:"nulls,omitempty"`
-	// One byte per value, in the same order as `nulls`, or a single byte that applies to all values. Each byte equals the
-	// value's `Status` + (16 x its `FeatureColumn.flags`).
+	// One byte per value, in the same order as `nulls`, or a single byte that applies to all values. In each byte, the
+	// low four bits contain the `Status`, and the high four bits contain the flags (see `FeatureColumn.flags`).
 	States        []byte `protobuf:"bytes,12,opt,name=states,proto3" json:"states,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1959,10 +1960,11 @@ type PushRequest struct {
 	// The event in the source's format.
 	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
 	// The record key, which determines the partition. If your producers set their own record keys, use the same key here,
-	// so that duplicates of an event reach the same partition. By default, the node finds the oldest view that accepts
-	// the event, and uses the event's value for that view's join key. At format level 5 and above, the default is
-	// different for a source with an `event_id`. For such a source, the key comes from the oldest view that has join
-	// keys, even if that view filters out the event. If the event's join key is null, the node uses the event id instead.
+	// so that duplicates of an event reach the same partition. By default, the record key is the event's join key value.
+	// The node takes the join key from the oldest view (the first one added to the cluster) that accepts the event. At
+	// format level 5 and above, the default is different for a source with an `event_id`. For such a source, the node
+	// uses the oldest view that has join keys, even if that view filters out the event. If the event's join key is null,
+	// the node uses the event id instead.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// Names of the feature views to return. Set either `views` or `service`.
 	Views []string `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`
@@ -1974,8 +1976,9 @@ type PushRequest struct {
 	Request []*RequestColumn `protobuf:"bytes,6,rep,name=request,proto3" json:"request,omitempty"`
 	// The record headers. Requires format level 2.
 	Headers []*Header `protobuf:"bytes,7,rep,name=headers,proto3" json:"headers,omitempty"`
-	// For a table: append a tombstone for `key` instead of a payload. A push to a table does not accept `views` and
-	// returns no token. To wait until reads include the record, call `Tables.SyncTable`.
+	// For a table: delete the row that `key` identifies, by appending a tombstone (a record without a payload). A push to
+	// a table does not accept `views` and returns no token. To wait until reads include the record, call
+	// `Tables.SyncTable`.
 	Delete bool `protobuf:"varint,8,opt,name=delete,proto3" json:"delete,omitempty"`
 	// Return all requested views, even those that do not accept the event (for example, because of a `where` filter). The
 	// join keys for these views are read from the event's fields. If the source has no field for one of these keys, the
@@ -2150,9 +2153,10 @@ func (x *Header) GetValue() []byte {
 	return nil
 }
 
-// If the source uses `explode`, one record can contain several rows. The reply still describes only one entity, which
-// is taken from the first row that any view accepts. With `all_features`, the entity is taken from the record's first
-// row instead. `before` is evaluated at the time of the oldest row. `event_micros` and `after` refer to the newest row.
+// If the source uses `explode`, one record can contain several rows. The reply still describes only one entity: the one
+// in the first row that is accepted by at least one view. With `all_features`, the entity is taken from the record's
+// first row instead. `before` is evaluated at the time of the oldest row. `event_micros` and `after` refer to the
+// newest row.
 type PushResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// `partition` and `offset` give the event's position in the log.
@@ -2176,7 +2180,7 @@ type PushResponse struct {
 	// report each name only once.
 	OmittedViews []string `protobuf:"bytes,10,rep,name=omitted_views,json=omittedViews,proto3" json:"omitted_views,omitempty"`
 	// Confirms that all requested views were returned, because `PushRequest.all_features` or `push_returns: all` was set.
-	// Nodes running earlier releases ignore `PushRequest.all_features`, and never set this field.
+	// Nodes older than release 0.4.0 ignore `PushRequest.all_features`, and never set this field.
 	AllFeatures   bool `protobuf:"varint,11,opt,name=all_features,json=allFeatures,proto3" json:"all_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2575,7 +2579,7 @@ type DataType struct {
 	Scale uint32 `protobuf:"varint,3,opt,name=scale,proto3" json:"scale,omitempty"`
 	// The length of a vector, which is a list of 32-bit floats. 0 for all other types.
 	Dimension uint32 `protobuf:"varint,4,opt,name=dimension,proto3" json:"dimension,omitempty"`
-	// The maximum length of a list. 0 for vectors and for all other types.
+	// The maximum length of a list. 0 if the type is a vector or is not a list.
 	MaxLength     uint32 `protobuf:"varint,5,opt,name=max_length,json=maxLength,proto3" json:"max_length,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3002,8 +3006,8 @@ type SourceDescription struct {
 	Metadata *Metadata `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// For a derived source, the name of the parent source that supplies its events.
 	Parent string `protobuf:"bytes,8,opt,name=parent,proto3" json:"parent,omitempty"`
-	// For a derived source, its lookups. The lookups are listed only after the source has taken effect. Each lookup
-	// result that the source uses appears in `fields` as LOOKUP.RESULT.
+	// For a derived source, its lookups. The lookups are not listed until the backfill that adds the source has finished.
+	// Each lookup result that the source uses appears in `fields` as LOOKUP.RESULT.
 	Lookups []*LookupDescription `protobuf:"bytes,9,rep,name=lookups,proto3" json:"lookups,omitempty"`
 	// For a change data capture (CDC) source, the fields that identify a database row. Each record replaces the row with
 	// the same key.
@@ -3493,8 +3497,8 @@ type TypedName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Type  *DataType              `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// The name of the sequence that this field belongs to. If the field is a request value in a list of records, this is
-	// the name of that list. Empty if the field is not part of a sequence or list.
+	// For a feature that is part of a sequence: the name of the sequence. For a request value that is part of a list of
+	// records: the name of the list. Otherwise empty.
 	Sequence      string    `protobuf:"bytes,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Metadata      *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -1,7 +1,6 @@
 """Reads with an unmodified Feast client. `feast_reads` runs this file in the environment of tests/servers/peers that has Feast."""
 
 import contextlib
-import hashlib
 import json
 import os
 import sys
@@ -13,10 +12,9 @@ from servers import ROOT, json_lines, run
 
 def feast_reads(node, tokens):
     """For each token, the features of u1 or the class and text of the error."""
-    run(ROOT / "tests/servers/peers/run", "--prepare", "feast")
-    pinned = (ROOT / "tests/servers/peers/requirements-feast.txt").read_text() + run("python3", "--version").stdout
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    python = cache / f"featuregrid/python-{hashlib.sha256(pinned.encode()).hexdigest()[:12]}/bin/python"
+    requirements = ROOT / "tests/servers/peers/requirements-feast.txt"
+    script = '. "$0" && prepare "$1" && echo "$environment/bin/python"'
+    python = run("bash", "-c", script, ROOT / "protocol/python/environment", requirements).stdout.strip()
     return json_lines(run(python, __file__, node.feast_url, node.ca, input="\n".join(tokens)).stdout)
 
 

@@ -33,7 +33,7 @@ def test_end_of_9999_west_of_greenwich_is_a_value_in_parquet_and_infinity_is_exp
     t = FileTable(servers, {"t": stream.getvalue().to_pybytes()}, fields="v: { path: v, type: timestamp }")
     t.sync()
     assert t.train(["a"]).rows == [{"v": "9999-12-31T23:59:59.999999Z"}]
-    assert "as `infinity` does" in t.node.command("dlq", "ls").stderr
+    assert "as `infinity` is" in t.node.command("dlq", "ls").stderr
 
 
 def test_day_in_digits_needs_a_pattern(servers):

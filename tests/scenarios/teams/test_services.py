@@ -107,7 +107,11 @@ def test_get_keeps_the_order_and_warns_once(servers):
         reply = json.loads(done.stdout)
         assert list(reply["features"].items()) == list(values.items()) and reply["tokens"] and reply["user_id"] == "u1"
         assert [line.split()[0] for line in get(flag, *keys).stdout.splitlines()[2:]] == list(values)
-    others = {"model": "`--service model`", "--service=model": "add merchant_id=", "spend --service=model": "no view"}
+    others = {
+        "model": "`--service model`",
+        "--service=model": "add merchant_id=",
+        "spend --service=model": "do not combine a view",
+    }
     for flags, message in (REFUSALS | others).items():
         done = get(*flags.split(), "user_id=u1", check=False)
         assert done.returncode and message in done.stderr

@@ -49,6 +49,7 @@ pub use json::blank::blank_member;
 pub use json::lenient::{BARE_NAN, quote_non_finite, without_prefix};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
+pub(crate) use placeholder::has_placeholder_column;
 pub use placeholder::{PLACEHOLDER_IN_EVENT, is_event_with_placeholder, is_placeholder};
 pub(crate) use project::LookupArguments;
 pub use project::{EventColumn, EventColumns, PushedField, PushedValues};

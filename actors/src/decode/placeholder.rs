@@ -56,8 +56,17 @@ pub(super) fn may_have_placeholder(payload: &[u8]) -> bool {
 #[must_use]
 pub fn is_event_with_placeholder(source: &SourcePlan, record: &RawRecord<'_>) -> bool {
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(UNAVAILABLE));
-    let reads_events = !source.has_table_log() && !source.is_derived();
-    reads_events && record.payload.is_some_and(|payload| FINDER.find(payload).is_some())
+    reads_events(source) && record.payload.is_some_and(|payload| FINDER.find(payload).is_some())
+}
+
+/// Like [`is_event_with_placeholder`], for the `fields` of an event that was read from columns.
+#[inline]
+pub(crate) fn has_placeholder_column(source: &SourcePlan, fields: &[DecodedField<'_>]) -> bool {
+    reads_events(source) && fields.iter().any(|field| matches!(field, DecodedField::Text(text) if text == UNAVAILABLE))
+}
+
+fn reads_events(source: &SourcePlan) -> bool {
+    !source.has_table_log() && !source.is_derived()
 }
 
 /// The warning for a record that [`is_event_with_placeholder`].

@@ -17,7 +17,10 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::history::EventOrder;
 use crate::decode::RoundingTally;
-use crate::decode::{DraftTimes, FileRowValues, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+use crate::decode::{
+    DraftTimes, FileRowValues, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, has_placeholder_column,
+    is_event_with_placeholder,
+};
 
 /// What the input tells about a record, apart from its content.
 #[derive(Clone, Copy, Debug)]
@@ -81,7 +84,10 @@ impl RecordDrafter {
     pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
         // A replayed dead letter gets no draft, because the history must relate it to its original.
         let names_original = record.admit && record.headers.replay_of().is_some();
-        if !names_original && record.headers.rejected_offset().is_none() {
+        // An event with Debezium's placeholder gets none either, so that it is reported.
+        let source = self.decoders.plan.source(origin.partition.source());
+        let has_placeholder = source.is_some_and(|source| is_event_with_placeholder(source, record));
+        if !names_original && !has_placeholder && record.headers.rejected_offset().is_none() {
             // If events are ordered by time instead of arrival, all are exempt from the lateness check.
             let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
             self.draft(origin, record.offset, record.log_timestamp, record.admit, |decoder| decoder.record(&record));
@@ -89,6 +95,10 @@ impl RecordDrafter {
     }
 
     pub fn event(&mut self, origin: RecordOrigin, event: &ParsedRecord<'_>) {
+        let source = self.decoders.plan.source(origin.partition.source());
+        if source.is_some_and(|source| has_placeholder_column(source, event.fields)) {
+            return;
+        }
         let event = ParsedRecord { admit: self.order.admits(event.admit), ..*event };
         self.draft(origin, event.offset, event.log_timestamp, event.admit, |decoder| decoder.event(&event));
     }

@@ -2,6 +2,8 @@
 
 import json
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from kafka_topics import millis
@@ -82,5 +84,6 @@ def test_placeholder_in_an_event_is_reported_by_the_node_and_offline(servers):
     until("the status names the placeholder", lambda: "REPLICA IDENTITY FULL" in problems())
 
     spine = servers.write_lines("spine.jsonl", [{"id": "d1", "as_of": "2100-01-01T00:00:00Z"}])
-    done = featuregrid("eval", file, "--events", servers.write_lines("events.jsonl", events), "--spine", spine)
-    assert "REPLICA IDENTITY FULL" in done.stderr
+    pq.write_table(pa.Table.from_pylist(events), columns := servers.path("events.parquet"))
+    for events_file in (servers.write_lines("events.jsonl", events), columns):
+        assert "REPLICA IDENTITY FULL" in featuregrid("eval", file, "--events", events_file, "--spine", spine).stderr

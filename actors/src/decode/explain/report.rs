@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::Xxh3Builder;
 
 use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
-use crate::decode::placeholder::{PLACEHOLDER_IN_EVENT, is_event_with_placeholder};
+use crate::decode::placeholder::{PLACEHOLDER_IN_EVENT, has_placeholder_column, is_event_with_placeholder};
 use crate::decode::record::{ParsedRecord, RawRecord, RecordOutcome};
 use crate::decode::record_decoder::RecordDecoder;
 
@@ -165,8 +165,12 @@ impl InputReport {
             self.tombstones.entry(source).or_insert_with(explain);
         }
         if outcome.is_accepted() && is_event_with_placeholder(decoder.source_plan(), record) {
-            self.placeholders.entry(source).or_insert_with(|| format!("{}: {PLACEHOLDER_IN_EVENT}", place()));
+            self.add_placeholder(source, place);
         }
+    }
+
+    fn add_placeholder(&mut self, source: SourceId, place: impl Fn() -> String) {
+        self.placeholders.entry(source).or_insert_with(|| format!("{}: {PLACEHOLDER_IN_EVENT}", place()));
     }
 
     /// Lists the paths that a source's first event lacks, and removes each path when a later event contains it.
@@ -192,6 +196,9 @@ impl InputReport {
         outcome: RecordOutcome,
         place: impl Fn() -> String,
     ) {
+        if outcome.is_accepted() && has_placeholder_column(decoder.source_plan(), event.fields) {
+            self.add_placeholder(decoder.partition().source(), &place);
+        }
         self.record(decoder, &RawRecord { log_timestamp: event.log_timestamp, ..RawRecord::default() }, outcome, place);
     }
 

@@ -353,6 +353,9 @@ impl Node {
         self.first_tasks.clear();
         // A node that others may have replaced writes nothing.
         let may_write = self.has_effects && (self.cluster_members.is_none() || self.is_leased());
+        if may_write {
+            self.write_last_history().await;
+        }
 
         // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(cluster_members) = &self.cluster_members {
@@ -393,6 +396,18 @@ impl Node {
         let is_writing = || history_writer.as_ref().is_some_and(|thread| !thread.has_ended());
         if !wait_for_stop(|| Arc::strong_count(&file) == 1 && !is_writing()).await {
             tracing::warn!("the writers of dead letters and event history did not stop in time");
+        }
+    }
+
+    /// Writes the pending event history if no other node stays. After a restart, no node would know when these events
+    /// were applied, and training sets would see them too late.
+    async fn write_last_history(&self) {
+        if self.cluster_members.as_ref().is_some_and(|members| members.has_successors(self.me.node)) {
+            return;
+        }
+        let Some(writer) = self.history_writer.as_ref().or(self.table_history.as_ref()) else { return };
+        if tokio::time::timeout(STOP_TIMEOUT, writer.write_pending()).await.is_err() {
+            tracing::warn!("the event history was not written in time; its pending events get the time of the restart");
         }
     }
 

@@ -243,6 +243,22 @@ impl HistoryWriter {
         }
     }
 
+    /// Writes the events that are visible now. Unlike [`Self::complete`], this does not wait for the sources to catch
+    /// up, and it gives up on a partition that cannot be written.
+    pub async fn write_pending(&self) {
+        let visible = self.context.recorded_offsets();
+        // The first round to end may have begun before these offsets were sampled.
+        for _ in 0..2 {
+            if self.counters.written().covers(&visible) {
+                return;
+            }
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            let round_ended = self.counters.round_ended.notified();
+            self.flush_now();
+            round_ended.await;
+        }
+    }
+
     /// Writes pending events now, without waiting for the interval to end.
     pub fn flush_now(&self) {
         self.context.is_flush_due.store(true, Ordering::Relaxed);

@@ -53,7 +53,7 @@ async fn the_history_has_the_events_that_state_has() {
         let node = Node::start(world.settings_with_history()).await.unwrap();
         world.wait_for_history(&node).await;
         world.append(1_000);
-        // The next incarnation writes the rest.
+        // The node writes the rest when it stops.
         world.digest(&node).await;
         node.stop().await;
     }
@@ -84,6 +84,9 @@ async fn records_deleted_by_retention_are_recorded_as_missing() {
     world.append(3_000);
     let node = Node::start(world.settings_with_history()).await.unwrap();
     world.wait_for_history(&node).await;
+    node.stop().await;
+    // A node without a history advances the snapshots beyond the end of the history.
+    let node = Node::start(NodeSettings { history: None, ..world.settings(DEFINITIONS) }).await.unwrap();
     world.append(2_000);
     world.durable(&node).await;
     node.stop().await;

@@ -119,7 +119,6 @@ def test_mutation_is_found_among_1000_seeds(report, mutation):
     report(median_seed=result["median_seed"])
 
 
-@pytest.mark.quick
 def test_random_definitions_cover_the_operators():
     result = result_of("sim", "windows", "--compare", 300_000, "--seed", 1)
     assert result["compared"] >= 300_000 and result["differing"] == 0

@@ -7,14 +7,14 @@ import sys
 import tempfile
 from pathlib import Path
 
+from python_environments import prepared_environment
 from servers import ROOT, json_lines, run
 
 
 def feast_reads(node, tokens):
     """For each token, the features of u1 or the class and text of the error."""
     requirements = ROOT / "tests/servers/peers/requirements-feast.txt"
-    script = '. "$0" && prepare "$1" && echo "$environment/bin/python"'
-    python = run("bash", "-c", script, ROOT / "protocol/python/environment", requirements).stdout.strip()
+    python = prepared_environment(requirements) / "bin/python"
     return json_lines(run(python, __file__, node.feast_url, node.ca, input="\n".join(tokens)).stdout)
 
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from python_environments import site_packages
 from python_package import import_package
 from servers import PROGRAM, ROOT, free_address, run, until
 
@@ -31,8 +32,7 @@ SHORT_LIVED_JAVA = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 def install(kind):
     """The folder of its packages. They are kept apart from those of the other topics, because they are large."""
     requirements = ROOT / f"tests/scenarios/requirements-{REQUIREMENTS[kind]}.txt"
-    script = '. "$0" && prepare "$1" && echo "$environment"/lib/*/site-packages'
-    return Path(run("bash", "-c", script, ROOT / "protocol/python/environment", requirements).stdout.strip())
+    return site_packages(requirements)
 
 
 def start_spark(servers, java_options=SHORT_LIVED_JAVA, program=PROGRAM):
